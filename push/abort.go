@@ -58,7 +58,7 @@ func (s *stepper) abortVerdicts(v *storage.View, expired bool) (verdicts []comma
 			}
 			verdict.State = o.state
 			if s.notif.wantsReceipt(false, s.cfg.allReceipts()) {
-				verdict.Receipt, err = s.unsentReceipt(v, d.device, d.Notifier, &o)
+				verdict.Receipt, err = s.unsentReceipt(v, d.device, &d.Delivery, &o)
 			}
 		}
 		if verdict.Receipt != nil {
@@ -70,8 +70,8 @@ func (s *stepper) abortVerdicts(v *storage.View, expired bool) (verdicts []comma
 }
 
 // unsentReceipt builds the receipt for an aborted delivery.
-func (s *stepper) unsentReceipt(v *storage.View, device, notifier entity.Seq, o *outcome) (*command.NewEntity, error) {
-	r, properties, err := routeByNumber(v, s.task.App, notifier, s.cfg.Providers)
+func (s *stepper) unsentReceipt(v *storage.View, device entity.Seq, d *entity.Delivery, o *outcome) (*command.NewEntity, error) {
+	r, properties, err := routeByNumber(v, s.task.App, d.Notifier, s.cfg.Providers)
 	if err != nil {
 		return nil, err
 	}
@@ -79,10 +79,14 @@ func (s *stepper) unsentReceipt(v *storage.View, device, notifier entity.Seq, o 
 	if err != nil {
 		return nil, err
 	}
+	reaches, err := s.reaches(v, s.task.App, d.User, device) // See [pool.stillReaches].
+	if err != nil {
+		return nil, err
+	}
 	var token string
 	var payload []byte
 	if r != nil {
-		if translated, err := s.translate(r, properties, s.notif); err == nil {
+		if translated, err := s.translate(r, properties, s.notif); err == nil && reaches {
 			payload = translated.Receipt()
 		}
 		if ok {

@@ -206,8 +206,8 @@ func (t *claimPass) claimDelivery(n *preparedNotification, at keys.Due) error {
 	if !ok || d.State != entity.DeliveryOpen {
 		return nil
 	}
-	it := &item{deliveryKey: deliveryKey{at.Notification, at.Device}, notif: n.storedNotification, route: t.route, payload: n.payload, queuedAt: time.UnixMilli(d.Queued), attempts: d.Attempts}
-	failure, err := t.readDevice(it, d.User)
+	it := &item{deliveryKey: deliveryKey{at.Notification, at.Device}, notif: n.storedNotification, route: t.route, user: d.User, payload: n.payload, queuedAt: time.UnixMilli(d.Queued), attempts: d.Attempts}
+	failure, err := t.readDevice(it)
 	if err != nil {
 		return err
 	}
@@ -244,7 +244,7 @@ func (t *claimPass) claimDelivery(n *preparedNotification, at keys.Due) error {
 
 // readDevice loads the device's ID and token into the item. It returns a failure result if the
 // device has been deleted, has no token, or has left the user to whom the delivery is addressed.
-func (t *claimPass) readDevice(it *item, user entity.Seq) (failure *provider.Result, err error) {
+func (t *claimPass) readDevice(it *item) (failure *provider.Result, err error) {
 	e, ok, err := readDevice(t.view, t.queue.app, entity.DeviceOfDelivery(it.device))
 	if err != nil {
 		return nil, err
@@ -261,16 +261,21 @@ func (t *claimPass) readDevice(it *item, user entity.Seq) (failure *provider.Res
 		r := provider.Fail(codeNotRegistered, "the device is no longer registered with the notifier")
 		return &r, nil
 	}
-	if user == 0 {
-		return nil, nil
-	}
-	reaches, err := t.engine.targets.Reaches(t.view, t.queue.app, user, e.Seq)
+	reaches, err := t.engine.reaches(t.view, t.queue.app, it.user, it.device)
 	if err != nil || reaches {
 		return nil, err
 	}
-	it.payload = nil // The device's next user may be able to read the receipt.
 	r := provider.Fail(codeUnlinked, "the device has left the user, or the user was deactivated")
 	return &r, nil
+}
+
+// reaches reports whether the device of a delivery still belongs to the user to whom the delivery is
+// addressed, if there is one.
+func (e *Engine) reaches(v *storage.View, app entity.AppID, user, delivery entity.Seq) (bool, error) {
+	if user == 0 {
+		return true, nil
+	}
+	return e.targets.Reaches(v, app, user, entity.DeviceOfDelivery(delivery))
 }
 
 func readDevice(v storage.Reader, app entity.AppID, number entity.Seq) (entity.Entity, bool, error) {

@@ -10,9 +10,10 @@ import (
 
 // Limits for the detection of outages.
 const (
-	outageThreshold = 10 // number of consecutive failures after which a host counts as down
-	maxOutagePause  = 15 * time.Second
-	maxOutageHosts  = 256 // number of failing hosts that a pool remembers
+	outageThreshold   = 10 // number of consecutive failures after which a host counts as down
+	maxOutagePause    = 15 * time.Second
+	outageLogInterval = time.Minute
+	maxOutageHosts    = 256 // number of failing hosts that a pool remembers
 )
 
 // ownHost is the host name under which a pool tracks a push service that has a single address.
@@ -65,6 +66,7 @@ func (p *pool) noteAvailability(it *item, r provider.Result, now time.Time) {
 	host := it.host()
 	if o == nil {
 		o = p.startOutage(host)
+		p.logOutage(r, now)
 	}
 	o.last = r
 	if o.trial == it {
@@ -86,6 +88,16 @@ func (p *pool) noteAvailability(it *item, r provider.Result, now time.Time) {
 		// The devices must be read again after the pause, because they can change hands.
 		p.releaseReady(func(*item) bool { return true })
 	}
+}
+
+// logOutage reports the first failure of a host. The users choose the hosts of some providers, so
+// the rate of the messages is limited.
+func (p *pool) logOutage(r provider.Result, now time.Time) {
+	if now.Sub(p.lastOutageLog) < outageLogInterval {
+		return
+	}
+	p.lastOutageLog = now
+	p.engine.log.Warn("push service failed; retrying", "application", p.queue.app, "notifier", p.route.label(), "code", r.Code)
 }
 
 func (p *pool) startOutage(host string) *outage {

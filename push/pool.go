@@ -26,8 +26,9 @@ const (
 type item struct {
 	deliveryKey
 	notif        *storedNotification
-	route        *route    // nil if the notifier has been deleted
-	id           entity.ID // UUID of the device
+	route        *route     // nil if the notifier has been deleted
+	id           entity.ID  // UUID of the device
+	user         entity.Seq // see [entity.Recipient]
 	registration deviceToken
 	payload      provider.Payload
 	queuedAt     time.Time
@@ -73,6 +74,7 @@ type pool struct {
 	next           time.Time // time at which the next delivery becomes due
 	lastFullScan   time.Time // time of the last scan over all unfinished deliveries
 	lastRefresh    time.Time // time at which the notifier was last loaded
+	lastOutageLog  time.Time
 	lastUsed       time.Time // time at which the pool last had work
 }
 
@@ -285,7 +287,9 @@ func (p *pool) postponeFirst(now time.Time) bool {
 	if !o.isDown() || o.trial == nil {
 		return false
 	}
-	p.retryLater(p.popReady(), o.last, now)
+	failure := o.last
+	failure.RetryAfter = 0 // It has counted from an earlier response, and for another message.
+	p.retryLater(p.popReady(), failure, now)
 	return true
 }
 

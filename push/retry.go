@@ -37,7 +37,9 @@ func nextAttempt(r provider.Result, attempt int, limit time.Duration, now, queue
 	}
 	wait = min(wait<<min(attempt-1, maxDoublings), limit)
 	wait = max(r.RetryAfter, time.Duration(float64(max(wait, r.RetryAfter))*(0.8+0.4*jitter)))
-	wait = min(wait, remaining)
+	// The attempts become more frequent toward the end, so that a service that has recovered
+	// shortly before it does not get all of its messages in the last second.
+	wait = min(wait, max(remaining/2, r.RetryAfter, lastAttemptLead), remaining)
 	// Round up to a whole millisecond, so that storing the time in milliseconds does not shorten
 	// the delay.
 	return now.Add(wait + time.Millisecond - 1).Truncate(time.Millisecond), true

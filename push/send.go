@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"time"
@@ -211,7 +212,7 @@ func (p *pool) finishDelivery(it *item, o outcome, now time.Time) {
 	v := command.DeliveryResult{Device: it.device, Attempts: it.attempts, State: o.state}
 	if it.notif.wantsReceipt(o.state == entity.DeliverySent, p.engine.cfg.allReceipts()) {
 		var payload json.RawMessage
-		if it.payload != nil {
+		if it.payload != nil && p.stillReaches(it) {
 			payload = it.payload.Receipt()
 		}
 		v.Receipt = newReceipt(it.notif, it.id, it.route, it.registration.token.Display, payload, &o, now)
@@ -219,6 +220,20 @@ func (p *pool) finishDelivery(it *item, o outcome, now time.Time) {
 	p.setAccepted(it.deliveryKey, 0)
 	p.recordOutcome(it.notif.number, o)
 	p.addVerdict(it.notif, it.deliveryKey, v, now)
+}
+
+// stillReaches reports whether a receipt may contain the item's payload. It must not if the device
+// has left its user, because the next user may be able to read the receipt.
+func (p *pool) stillReaches(it *item) bool {
+	if it.user == 0 {
+		return true
+	}
+	v, err := p.queue.view()
+	if err != nil {
+		return false
+	}
+	reaches, err := p.engine.reaches(v, p.queue.app, it.user, it.device)
+	return errors.Join(err, v.Close()) == nil && reaches
 }
 
 // recordOutcome updates the metrics for a finished delivery. If the delivery failed because of a

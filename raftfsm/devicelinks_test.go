@@ -42,6 +42,9 @@ func deviceLinkExamples(r *rejectionTest) {
 		f.apply(inProtocol(entity.Protocol, [32]byte{}, command.RevokeToken{Hash: linkSession}))
 	}
 	r.check(command.DropEndedLinks{Links: entity.DeviceLinks{User: linkUser, Before: 2}})
+	r.check(command.ImportEdges{WithSessions: true, Edges: []command.ImportEdge{
+		{Source: refTo(users, 1), Verb: entity.VerbDevices, Target: refTo("devices", 2), HasSession: true},
+	}})
 }
 
 // A command of the old protocol can follow one of the new protocol.

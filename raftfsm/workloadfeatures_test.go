@@ -40,7 +40,7 @@ var unsearchedKinds = map[string][]command.Kind{
 		command.KindExpireTokens, command.KindExpireRecords, command.KindForgetAnswers, command.KindCutChanges, command.KindCountUsage,
 		command.KindRecordUses, command.KindDropJobs, command.KindDeliver, command.KindQueueDeliveries,
 		command.KindRecordDeliveryResults, command.KindPutJob, command.KindImportFeeds, command.KindImportCounters,
-		command.KindDropMemberships, command.KindUnlinkDevices, command.KindDropEndedLinks, command.KindQueueTokens,
+		command.KindDropMemberships, command.KindUnlinkDevices, command.KindDropEndedLinks, command.KindQueueTokens, command.KindImportLinks,
 	},
 	"it is a wrapper or a variant of operations that have a workload": {
 		command.KindStepTask, command.KindPutSettings, command.KindReturningBatch, command.KindRestoreSettings,

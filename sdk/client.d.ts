@@ -1288,7 +1288,7 @@ declare interface PushMessage {
     url?: string;
     /** Values that the app receives with the notification. */
     data?: Properties;
-    /** Native payloads by the name of the notifier, which are sent instead of the message above. */
+    /** Native payloads by the name of the notifier. They exclude the four properties above. */
     payloads?: Record<string, unknown>;
     /** When to send the notification, in Unix milliseconds. */
     deliver?: number;

@@ -3610,12 +3610,15 @@ var App = class extends Client {
    * stores and keeps secret. For Web Push, `token` is the browser's subscription.
    */
   async registerDevice(device, notifier, token) {
+    if (token === void 0) throw new TypeError("Missing token");
     const path = "/devices/" + encodeSegment(device);
     await this.request("PUT", path, { [notifier + ".notifier.id"]: token });
     if (this.user) await this.request("POST", "/users/me" + path);
   }
   /** Sends a push notification. It returns once the notification is stored, before its delivery. */
   async notify(to, message, options) {
+    if (message?.payloads && (message.title ?? message.body ?? message.url ?? message.data))
+      throw new TypeError("Invalid message: must have payloads or a title and body, not both");
     const path = recipientPath(to) + "/notifications";
     return (await this.request("POST", path, message, options)).entities[0];
   }

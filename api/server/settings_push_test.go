@@ -43,8 +43,8 @@ func TestPushConfiguration(t *testing.T) {
 	}
 }
 
-// TestPushSettingsAreDocumented verifies that docs/operations/push-delivery.md names only push settings
-// that exist. The generated reference lists all of them.
+// TestPushSettingsAreDocumented verifies that docs/operations/push-delivery.md names only push
+// settings that exist. The generated reference lists all of them.
 func TestPushSettingsAreDocumented(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join("..", "..", "docs", "operations", "push-delivery.md"))
 	if err != nil {

@@ -66,7 +66,7 @@ func generateExport(entities int) string {
 	ann := entity.Entity{ID: entity.NewID(), Created: 1_600_000_000_000, Modified: 1_600_000_000_000, JSON: []byte(`{"username":"ann"}`)}
 	w.Entity(users, &ann, nil, nil)
 	for i := range entities {
-		w.Edge(false, items, ids[i], transfer.MustMarshal("likes"), items, ids[(7*i+1)%entities])
+		w.Edge(transfer.Connection, items, ids[i], transfer.MustMarshal("likes"), items, ids[(7*i+1)%entities])
 	}
 	w.Feed(users, &transfer.Feed{ID: ann.ID, List: transfer.ListFeed, Activities: posts})
 	for day := range int64(400) {

@@ -5,8 +5,9 @@ import "strings"
 // CanonicalToken returns the form in which push tokens are compared. A hexadecimal token loses its
 // letter case, and the angle brackets and spaces that some iOS clients include.
 func CanonicalToken(token string) string {
+	token = strings.TrimSpace(token)
 	if !IsHexToken(token) {
-		return strings.TrimSpace(token)
+		return token
 	}
 	return strings.ToLower(strings.Map(withoutPunctuation, token))
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/trellisdb/trellis/internal/jsontext"
 )
 
-// maxContentValue is the maximum size of a property of a [Content] as submitted, in bytes. It leaves
-// room for escapes in the largest payload that any push service accepts.
+// maxContentValue is the maximum size of a property of a [Content] as submitted, in bytes. It
+// leaves room for escapes in the largest payload that any push service accepts.
 const maxContentValue = 32 << 10
 
 // reservedDataKeys lists the keys that a push service would not pass to the app, in addition to
@@ -104,8 +104,8 @@ func (c *Content) setData(data []byte) error {
 		return fault.Wrap(err, fault.IllegalArgument, `property "data" is not valid JSON`)
 	}
 	for _, m := range members {
-		if m.Name == "url" && c.URL != "" {
-			return fault.New(fault.IllegalArgument, `property "data" must not contain "url" if the notification has one`).WithProperty("data")
+		if m.Name == "url" {
+			return fault.New(fault.IllegalArgument, `property "data" must not contain "url"; set the "url" of the notification instead`).WithProperty("data")
 		}
 		hasPrefix := func(prefix string) bool { return strings.HasPrefix(m.Name, prefix) }
 		if slices.Contains(reservedDataKeys, m.Name) || slices.ContainsFunc(reservedDataPrefixes, hasPrefix) {

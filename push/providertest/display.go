@@ -67,7 +67,8 @@ func (a *APNs) show(h http.Header, device string, body []byte) {
 }
 
 // show presents a message. The SDK displays only a notification message, and passes a data message
-// to the app. See https://firebase.google.com/docs/cloud-messaging/customize-messages/set-message-type.
+// to the app. See
+// https://firebase.google.com/docs/cloud-messaging/customize-messages/set-message-type.
 func (f *FCM) show(m *fcmMessage, body []byte) {
 	alert := Alert{Title: m.Notification.Title, Body: m.Notification.Body, Data: map[string]any{}}
 	for key, value := range m.Data {

@@ -15,8 +15,9 @@ import (
 
 // WNS is a fake implementation of Microsoft's token endpoint and notification channels. Devices are
 // identified by the names passed to Channel. To script the token endpoint's responses, pass [OAuth]
-// as the device name. It follows
-// https://learn.microsoft.com/windows/apps/develop/notifications/push-notifications/push-request-response-headers.
+// as the device name. It follows this page:
+//
+//	https://learn.microsoft.com/windows/apps/develop/notifications/push-notifications/push-request-response-headers
 type WNS struct {
 	service
 	clients struct {

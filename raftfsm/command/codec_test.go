@@ -320,6 +320,10 @@ func samples() []Command {
 			Changed: ModelGuestRead, Model: entity.Model{GuestRead: true},
 		}}}},
 		Command{App: 16, Protocol: 16, Budget: DefaultBudget, Op: DropEndedLinks{Links: entity.DeviceLinks{User: entity.End{Collection: 3, Seq: 300}, Before: 7}}},
+		Command{App: 16, Protocol: 16, Budget: DefaultBudget, Op: ImportEdges{WithSessions: true, Edges: []ImportEdge{{
+			Source: Ref{Collection: "users", Target: Target{ID: idOf(1)}}, Target: Ref{Collection: "devices", Target: Target{ID: idOf(2)}},
+			Verb: entity.VerbDevices, Line: 3, HasSession: true,
+		}}}},
 		Command{App: 16, Protocol: 16, Budget: DefaultBudget, Op: QueueDeliveries{
 			Rules: rules, Number: 300, ByToken: true, Items: []NewDelivery{{Device: entity.DeliveryNumber(5, 1), Notifier: 2, User: 300, Token: idOf(9)}},
 		}},

@@ -84,21 +84,29 @@ type ImportEdge struct {
 	Source, Target Ref
 	Verb           string
 	Line           uint64
+	HasSession     bool // whether a new link to a device gets [entity.ImportedSession]
 }
 
 // ImportEdges creates edges independently of each other. It does not backfill the feeds of new
 // followers; [ImportFeeds] restores those.
 //
 // Outcome.Handled is the number of the given edges that now exist. Outcome.Errors reports failed
-// edges with ServiceResourceNotFound or IllegalArgument. The results are also recorded in the job
-// identified by Note. The command is rejected with IllegalArgument if it has more than [MaxMany]
-// edges.
+// edges with ServiceResourceNotFound, IllegalArgument, or Conflict if a device has another user.
+// The results are also recorded in the job identified by Note. The command is rejected with
+// IllegalArgument if it has more than [MaxMany] edges.
 type ImportEdges struct {
 	Edges []ImportEdge
 	Note  JobNote
+	// WithSessions must be set if an edge has a session. It makes the operation a [KindImportLinks].
+	WithSessions bool
 }
 
-func (ImportEdges) kind() Kind { return KindImportEdges }
+func (o ImportEdges) kind() Kind {
+	if o.WithSessions {
+		return KindImportLinks
+	}
+	return KindImportEdges
+}
 
 func (o ImportEdges) fields(c *codec) Op {
 	o.Note.fields(c)
@@ -108,12 +116,16 @@ func (o ImportEdges) fields(c *codec) Op {
 		e.Target.fields(c)
 		c.Text(&e.Verb)
 		c.Uvarint(&e.Line)
+		if o.WithSessions {
+			c.Bool(&e.HasSession)
+		}
 	}
 	return o
 }
 
 // DropMemberships removes the memberships from and to entities, including their team roles, so that
-// a restore can replace them. It skips IDs that do not exist, and stops at its work limit.
+// a restore can replace them. It skips IDs that do not exist, and stops at its work limit. Links to
+// devices that belong to a session remain.
 // Outcome.Handled is the number of leading IDs that have no memberships left. The command is
 // rejected with IllegalArgument if it has more than [MaxMany] IDs.
 type DropMemberships struct{ IDs []entity.ID }

@@ -169,6 +169,7 @@ const (
 
 	KindDropEndedLinks Kind = 191
 	KindQueueTokens    Kind = 192
+	KindImportLinks    Kind = 193
 )
 
 // Scope specifies the applications in which an operation is valid, or that the operation applies to
@@ -362,6 +363,7 @@ var specs = [...]spec{
 	KindImportEntities:       {op: ImportEntities{}, scope: ScopeConnections, tier: TierOrdinary, role: effect},
 	KindRestoreEntities:      {op: ImportEntities{Restore: true}, scope: ScopeConnections, tier: TierOrdinary, role: effect},
 	KindUpsertRows:           {op: UpsertRows{}, scope: ScopeConnections, tier: TierOrdinary, role: effect, since: 14},
+	KindImportLinks:          {op: ImportEdges{WithSessions: true}, scope: ScopeConnections, tier: TierOrdinary, role: effect, since: entity.PushProtocol},
 	KindImportEdges:          {op: ImportEdges{}, scope: ScopeConnections, tier: TierOrdinary, role: effect},
 	KindImportFeeds:          {op: ImportFeeds{}, scope: ScopeApplications, tier: TierOrdinary, role: effect},
 	KindImportCounters:       {op: ImportCounters{}, scope: ScopeApplications, tier: TierOrdinary, role: effect},

@@ -259,6 +259,7 @@ export class App<C extends { [N in keyof C]: object } = {}, F = any> extends Cli
    * stores and keeps secret. For Web Push, `token` is the browser's subscription.
    */
   async registerDevice(device: string, notifier: string, token: string | object): Promise<void> {
+    if (token === undefined) throw new TypeError('Missing token')
     const path = '/devices/' + encodeSegment(device)
     await this.request('PUT', path, { [notifier + '.notifier.id']: token })
     if (this.user) await this.request('POST', '/users/me' + path)
@@ -270,6 +271,8 @@ export class App<C extends { [N in keyof C]: object } = {}, F = any> extends Cli
     message: PushMessage,
     options?: RequestOptions,
   ): Promise<PushNotification> {
+    if (message?.payloads && (message.title ?? message.body ?? message.url ?? message.data))
+      throw new TypeError('Invalid message: must have payloads or a title and body, not both')
     const path = recipientPath(to) + '/notifications'
     return (await this.request('POST', path, message, options)).entities[0]
   }

@@ -66,8 +66,8 @@ func (d *Deliveries) Of(s DeliveryState) *uint64 {
 	return nil
 }
 
-// Fields encodes or decodes the delivery: a version byte, State (1 byte), and Notifier, Due, Queued,
-// Attempts and a nonzero User as uvarints.
+// Fields encodes or decodes the delivery: a version byte, State (1 byte), and Notifier, Due,
+// Queued, Attempts and a nonzero User as uvarints.
 func (d *Delivery) Fields(c *record.Codec) {
 	c.Version(1)
 	c.Byte((*byte)(&d.State))

@@ -14,6 +14,10 @@ const TokenSuffix = ".notifier.id"
 // link's inbound key. A link that another caller has created has no value.
 type LinkSession struct{ User, Session ID }
 
+// ImportedSession is the session of an imported link that a session has made in the exported
+// application. Its real session is unknown, so it ends with any session of its user.
+var ImportedSession = ID{}
+
 // Fields implements [record.Record].
 func (s *LinkSession) Fields(c *record.Codec) { c.Fixed(s.User[:], s.Session[:]) }
 

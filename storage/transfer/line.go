@@ -246,6 +246,7 @@ type Edge struct {
 	Source, Target EdgeEnd
 	Verb           string
 	Member         bool
+	HasSession     bool // whether a user's session has linked the device
 }
 
 // Limits on the contents of a line, which ensure that each line fits in a single Raft command.

@@ -42,9 +42,10 @@ type record struct {
 	Credentials json.RawMessage `json:"credentials"` // a boolean in a header, an array in an entity line
 	Account     []Credential    `json:"account"`
 
-	Verb   string    `json:"verb"`
-	Source [2]string `json:"source"`
-	Target [2]string `json:"target"`
+	Verb    string    `json:"verb"`
+	Source  [2]string `json:"source"`
+	Target  [2]string `json:"target"`
+	Session bool      `json:"session"`
 
 	Collections uint64          `json:"collections"`
 	Entities    json.RawMessage `json:"entities"` // number of entities; present in collection lines and in the trailer
@@ -246,7 +247,7 @@ func (rec *record) entity() (*Line, error) {
 }
 
 func (rec *record) edge() (*Line, error) {
-	e := Edge{Verb: rec.Verb, Member: rec.Kind == "membership"}
+	e := Edge{Verb: rec.Verb, Member: rec.Kind == "membership", HasSession: rec.Session}
 	for _, end := range []struct {
 		to   *EdgeEnd
 		from [2]string

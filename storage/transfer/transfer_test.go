@@ -45,7 +45,7 @@ func sampleExport() string {
 		w.Entity(items, &entity.Entity{ID: id(n), Created: int64(n), Modified: 9, JSON: []byte(`{"a":"}\"{"}`)}, []string{"get:/<b>"}[:n-1], nil)
 	}
 	w.Entity(transfer.MustMarshal("users"), &entity.Entity{ID: id(3), JSON: []byte(`{}`)}, nil, []transfer.Credential{{Kind: transfer.Password, Value: "$2a$"}})
-	w.Edge(false, items, id(1), transfer.MustMarshal(`li"kes`), items, id(2))
+	w.Edge(transfer.Connection, items, id(1), transfer.MustMarshal(`li"kes`), items, id(2))
 	w.Data(items, &transfer.Data{ID: id(1), Blob: id(7), Size: 5, Chunk: 3, Metadata: []byte(`{"etag":"\"x\""}`), Bytes: []byte("\x00ab")})
 	w.Data(items, &transfer.Data{ID: id(1), Blob: id(7), Size: 5, Chunk: 3, Offset: 3, Bytes: []byte("cd")})
 	w.Data(items, &transfer.Data{ID: id(2), Blob: id(8), Chunk: 3})
@@ -54,7 +54,7 @@ func sampleExport() string {
 		{Resolution: entity.Minute, Bucket: 86400000, Value: -5}, {Resolution: entity.Minute, Bucket: 2*86400000 - 60000, Value: 1 << 62}}})
 	w.Counter(&transfer.Counter{Name: "r", Resets: 2, Dimensions: entity.Dimensions{Group: id(2)}, Cells: []entity.CounterCell{
 		{Resolution: entity.Week, Bucket: 604800000, Value: 7, Reset: 1}, {Value: -1}, {Resolution: entity.Whole, Reset: 2, Clears: true}}})
-	w.Edge(true, transfer.MustMarshal("users"), id(3), transfer.MustMarshal("roles"), transfer.MustMarshal("roles"), id(4))
+	w.Edge(transfer.Membership, transfer.MustMarshal("users"), id(3), transfer.MustMarshal("roles"), transfer.MustMarshal("roles"), id(4))
 	w.End()
 	if w.Err() != nil {
 		panic(w.Err())
@@ -93,7 +93,7 @@ func readAll(r *transfer.Reader) (results []string) {
 			}
 		}
 		for _, e := range line.Edges {
-			text += fmt.Sprintf(" %v", e)
+			text += fmt.Sprintf(" {%v %v %v %v}", e.Source, e.Target, e.Verb, e.Member)
 		}
 		results = append(results, text)
 	}

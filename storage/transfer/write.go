@@ -101,12 +101,21 @@ func MustMarshal(value any) []byte {
 	return text
 }
 
-// Edge writes a connection, or a membership if member is true. The collection names and the verb
-// must be JSON-encoded.
-func (w *Writer) Edge(member bool, source []byte, from entity.ID, verb []byte, target []byte, to entity.ID) {
+// EdgeKind selects the line that [Writer.Edge] writes.
+type EdgeKind byte
+
+// Kinds of edges.
+const (
+	Connection EdgeKind = iota
+	Membership
+	SessionLink // membership of a device that a user's session has linked
+)
+
+// Edge writes a connection or a membership. The collection names and the verb must be JSON-encoded.
+func (w *Writer) Edge(edge EdgeKind, source []byte, from entity.ID, verb []byte, target []byte, to entity.ID) {
 	w.end.Edges++
 	kind := "connection"
-	if member {
+	if edge != Connection {
 		kind = "membership"
 	}
 	b := jsontext.BuildObject(w.line[:0])
@@ -120,6 +129,9 @@ func (w *Writer) Edge(member bool, source []byte, from entity.ID, verb []byte, t
 	b.Name("verb").Raw(verb)
 	endpoint("source", source, from)
 	endpoint("target", target, to)
+	if edge == SessionLink {
+		b.Name("session").Bool(true)
+	}
 	w.writeLine(append(b.Finish(), '\n'))
 }
 
@@ -202,11 +214,12 @@ func (w *Writer) Line(l *Line) {
 
 func (w *Writer) edge(e *Edge) {
 	line := struct {
-		Kind   string    `json:"kind"`
-		Verb   string    `json:"verb"`
-		Source [2]string `json:"source"`
-		Target [2]string `json:"target"`
-	}{"connection", e.Verb, e.Source.pair(), e.Target.pair()}
+		Kind    string    `json:"kind"`
+		Verb    string    `json:"verb"`
+		Source  [2]string `json:"source"`
+		Target  [2]string `json:"target"`
+		Session bool      `json:"session,omitempty"`
+	}{"connection", e.Verb, e.Source.pair(), e.Target.pair(), e.HasSession}
 	if e.Member {
 		line.Kind = "membership"
 	}

@@ -42,7 +42,7 @@ export function Push({ path }) {
   /** @type {State<StoredEntity>} */
   const [selected, setSelected] = useState()
   usePolling(3000, () => sent.data?.entities.some((n) => !isFinished(n)) && sent.reload())
-  const send = async ({ to, who, title, body, url }, form) => {
+  const send = async ({ to, who, title, body, url, data }, form) => {
     // Without a name, the path would address all devices.
     if (to !== 'devices' && !who.trim()) throw new SyntaxError('enter a name or UUID.')
     if (to === 'devices' && who) throw new SyntaxError('clear the name to send to all devices.')
@@ -53,10 +53,16 @@ export function Push({ path }) {
       devices: '/devices/*',
     }[to]
     const { entities } = await request('POST', `${path}${target}/notifications`, {
-      body: { title: title || undefined, body, url: url || undefined, debug: true },
+      body: {
+        title: title || undefined,
+        body,
+        url: url || undefined,
+        data: data ? JSON.parse(data) : undefined,
+        debug: true,
+      },
     })
     setSelected(entities[0])
-    for (const name of ['title', 'body', 'url']) form.elements[name].value = ''
+    for (const name of ['title', 'body', 'url', 'data']) form.elements[name].value = ''
     sent.reload()
   }
   return html`<${PageHeader} title="Push notifications"
@@ -80,6 +86,7 @@ export function Push({ path }) {
           <${Field} label="Title" name="title" />
           <${Field} label="Message" name="body" required />
           <${Field} label="Link" name="url" placeholder="/orders/17" />
+          <${Field} label="Data (JSON)" name="data" placeholder=${'{"order": 17}'} />
         </div><//>`
       }`}<//><//>
     <${Card} title="Recent notifications">
@@ -107,7 +114,14 @@ export function Push({ path }) {
           'end',
         ],
       ]} />`}<//><//>
-    ${selected && html`<${Receipts} key=${selected.uuid} path=${builtIn} notification=${selected} close=${() => setSelected()} />`}`
+    ${selected && html`<${Receipts} key=${selected.uuid} path=${builtIn} notification=${sent.data?.entities.find((n) => n.uuid === selected.uuid) ?? selected} close=${() => setSelected()} />`}`
+}
+
+function explainNoReceipts(n) {
+  if (n.state === 'FINISHED' && !n.statistics?.sent && !n.statistics?.errors)
+    return 'Nothing was sent, because no recipient has a device with a token for a notifier.'
+  if (n.debug) return 'No receipts yet.'
+  return 'No receipts were stored. Set debug on a notification to store its receipts.'
 }
 
 function Receipts({ path, notification, close }) {
@@ -115,7 +129,7 @@ function Receipts({ path, notification, close }) {
   usePolling(2000, loaded.reload)
   return html`<${Dialog} wide title="Receipts" close=${close}>
     <${Loaded} of=${loaded}>${({ entities }) =>
-      html`<${Table} rows=${entities} empty=${notification.debug ? 'No receipts yet.' : 'No receipts were stored. Set debug on a notification to store its receipts.'} columns=${[
+      html`<${Table} rows=${entities} empty=${explainNoReceipts(notification)} columns=${[
         ['Sent', (r) => html`<${Time} at=${r.sent} />`],
         ['To', (r) => html`<code>${r.notifierId}</code>`, 'wrap'],
         ['Error', (r) => r.errorMessage ?? r.errorCode ?? 'none', 'wrap'],

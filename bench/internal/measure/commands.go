@@ -1,5 +1,6 @@
 // Package measure implements the bench commands that measure throughput, latency and downtime: run,
-// scale, peers, push and failover. They share one driver, which runs measurements and writes reports.
+// scale, peers, push and failover. They share one driver, which runs measurements and writes
+// reports.
 package measure
 
 import (

@@ -128,7 +128,10 @@ func urgency(m provider.Message, p *payload) string {
 // result converts a push service response to a provider.Result.
 func (s *sender) result(a egress.Response, origin, endpoint string) provider.Result {
 	code := strconv.Itoa(a.Status)
-	text := code + " from the push service: " + string(a.Body[:min(len(a.Body), provider.MaxMessageBytes)])
+	text := code + " from the push service"
+	if len(a.Body) > 0 {
+		text += ": " + string(a.Body[:min(len(a.Body), provider.MaxMessageBytes)])
+	}
 	switch {
 	case a.Status == http.StatusOK, a.Status == http.StatusCreated, a.Status == http.StatusAccepted:
 		s.rejections.reset(origin)

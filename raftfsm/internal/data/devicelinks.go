@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/internal/casefold"
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -68,7 +69,7 @@ func dropDeviceLinks(tx *Tx, links *entity.DeviceLinks) (done bool, err error) {
 
 // bindLink makes a link that op has stored end with the command's session, if that is a session of
 // the link's user. An update that sets no push token leaves an existing link with its session,
-// because the user may be editing that device from another one.
+// unless that has expired, because the user may be editing that device from another one.
 func bindLink(tx *Tx, op *command.Connect, link *edges.Edge, user entity.ID, isNew bool) error {
 	if tx.Protocol < entity.PushProtocol {
 		return nil
@@ -81,7 +82,13 @@ func bindLink(tx *Tx, op *command.Connect, link *edges.Edge, user entity.ID, isN
 		return err
 	}
 	if !isNew && !ended && editsWithoutToken(op.Patch) {
-		return nil
+		expired, err := hasExpiredSession(tx, link)
+		if err != nil {
+			return err
+		}
+		if !expired {
+			return nil
+		}
 	}
 	token, found, err := tables.Tokens.In(tx.App).Get(tx.Batch, tx.Session)
 	if err != nil {
@@ -92,6 +99,38 @@ func bindLink(tx *Tx, op *command.Connect, link *edges.Edge, user entity.ID, isN
 	}
 	if ended { // The link would have been new if its task had already removed it.
 		tx.edges.Unbind(link)
+	}
+	return nil
+}
+
+// hasExpiredSession reports whether a link belongs to a session that can no longer sign out.
+func hasExpiredSession(tx *Tx, link *edges.Edge) (bool, error) {
+	owner, hasSession, err := storage.ReadLinkSession(tx.Batch, tx.App, link.Stored())
+	if !hasSession {
+		return false, err
+	}
+	session, found, err := tables.Sessions.In(tx.App).Of(owner.User).Get(tx.Batch, owner.Session)
+	if !found {
+		return true, err
+	}
+	token, found, err := tables.Tokens.In(tx.App).Get(tx.Batch, session.First)
+	if !found {
+		return true, err
+	}
+	return token.Expires != 0 && token.Expires < tx.Time, err
+}
+
+// checkNoOtherUser rejects the import of a link to a device that belongs to someone else.
+func checkNoOtherUser(tx *Tx, user entity.End, verb entity.VerbID, device entity.End) error {
+	if tx.Protocol < entity.PushProtocol {
+		return nil
+	}
+	holder, found, err := tx.edges.NewestSource(device, verb)
+	if err != nil {
+		return err
+	}
+	if found && holder != user {
+		return command.Reject(fault.Conflict, "device now belongs to another user; unlink it first to import this link")
 	}
 	return nil
 }

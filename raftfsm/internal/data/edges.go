@@ -36,12 +36,13 @@ func sourceOf(tx *Tx, ref *command.Ref) (lookup.Located, error) {
 
 // Connect applies a [command.Connect].
 func Connect(tx *Tx, op *command.Connect) (txn.Result, error) {
-	return addConnection(tx, op, false)
+	return addConnection(tx, op, nil)
 }
 
 // addConnection applies a [command.Connect]. Unless it imports the connection, it also fills a new
 // follower's feed with earlier activities, and records which receipts predate a link to a device.
-func addConnection(tx *Tx, op *command.Connect, isImport bool) (txn.Result, error) {
+func addConnection(tx *Tx, op *command.Connect, imported *command.ImportEdge) (txn.Result, error) {
+	isImport := imported != nil
 	verb, known, err := lookUpVerb(tx, op.Verb)
 	if err != nil {
 		return txn.Result{}, err
@@ -71,6 +72,11 @@ func addConnection(tx *Tx, op *command.Connect, isImport bool) (txn.Result, erro
 			return txn.Result{}, err
 		}
 	}
+	if isImport && verb.name == entity.VerbDevices {
+		if err := checkNoOtherUser(tx, source.End(), verb.id, target.End()); err != nil {
+			return txn.Result{}, err
+		}
+	}
 	touchMemberships(tx, verb.name)
 	if !known {
 		tx.Catalog.RegisterVerb(tx.App, verb.name, verb.id)
@@ -87,7 +93,12 @@ func addConnection(tx *Tx, op *command.Connect, isImport bool) (txn.Result, erro
 		return txn.Result{}, err
 	}
 	if verb.name == entity.VerbDevices {
-		if err := bindLink(tx, op, &e, source.ID, fresh); err != nil {
+		if fresh && isImport && imported.HasSession {
+			err = tx.edges.JoinSession(&e, entity.LinkSession{User: source.ID, Session: entity.ImportedSession})
+		} else if !isImport {
+			err = bindLink(tx, op, &e, source.ID, fresh)
+		}
+		if err != nil {
 			return txn.Result{}, err
 		}
 	}

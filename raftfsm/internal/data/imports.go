@@ -308,7 +308,7 @@ func ImportEdges(tx *Tx, op *command.ImportEdges) (txn.Result, error) {
 	var res txn.Result
 	done, err := tx.EachItem(len(op.Edges), func(i int) error {
 		e := &op.Edges[i]
-		if _, err := addConnection(tx, &command.Connect{Source: e.Source, Verb: e.Verb, Target: e.Target, Keep: true}, true); err != nil {
+		if _, err := addConnection(tx, &command.Connect{Source: e.Source, Verb: e.Verb, Target: e.Target, Keep: true}, e); err != nil {
 			return skipItem(tx, &res, i, err)
 		}
 		res.Handled++

@@ -246,9 +246,13 @@ func dropMemberships(tx *Tx, id entity.ID, quota *edges.Quota) (done bool, err e
 		if !known {
 			continue
 		}
+		drop := tx.edges.DropRange
+		if name == entity.VerbDevices && tx.Protocol >= entity.PushProtocol {
+			drop = tx.edges.DropSessionlessLinks
+		}
 		for _, direction := range [...]byte{keys.Outbound, keys.Inbound} {
 			lower, upper := keys.EdgeRange(tx.Partition, tx.App, direction, end, verb)
-			done, err := tx.edges.DropRange(lower, upper, direction, quota)
+			done, err := drop(lower, upper, direction, quota)
 			if err != nil {
 				return false, err
 			}

@@ -82,3 +82,46 @@ func (s *Store) DropEndedLinks(links *entity.DeviceLinks, verb entity.VerbID, qu
 	}
 	return done, nil
 }
+
+// NewestSource returns the source of the newest edge with the given verb that leads to target.
+func (s *Store) NewestSource(target entity.End, verb entity.VerbID) (source entity.End, found bool, err error) {
+	lower, upper := keys.EdgeRange(s.tx.Partition, s.tx.App, keys.Inbound, target, verb)
+	list, _, err := s.listEdges(lower, upper, keys.Inbound, 1)
+	if len(list) == 0 {
+		return source, false, err
+	}
+	return list[0].Source, true, err
+}
+
+// maxKeptLinks is the number of links in a range above which [Store.DropSessionlessLinks] keeps
+// none. It has no cursor, so it must be able to examine all of them in one command.
+const maxKeptLinks = 32
+
+// DropSessionlessLinks is like [Store.DropRange], but keeps the links of real sessions.
+func (s *Store) DropSessionlessLinks(lower, upper []byte, direction byte, quota *Quota) (done bool, err error) {
+	list, complete, err := s.listEdges(lower, upper, direction, maxKeptLinks)
+	if err != nil {
+		return false, err
+	}
+	if !complete {
+		return s.DropRange(lower, upper, direction, quota)
+	}
+	for i := range list {
+		owner, hasSession, err := storage.ReadLinkSession(s.tx.Batch, s.tx.App, list[i].Stored())
+		if err != nil {
+			return false, err
+		}
+		if hasSession && owner.Session != entity.ImportedSession {
+			continue
+		}
+		if quota.Bytes <= 0 || !s.tx.Meter.Charge(0) {
+			return false, nil
+		}
+		written, err := s.Drop(&list[i])
+		if err != nil {
+			return false, err
+		}
+		quota.Bytes -= written
+	}
+	return true, nil
+}

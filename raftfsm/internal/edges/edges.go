@@ -44,8 +44,8 @@ func New(tx *txn.Tx, finder *lookup.Finder, pause *writepause.Guard, records Rec
 }
 
 // Put makes e the newest edge of its verb, sets e.Number, and reports whether the edge is new. If
-// the edge exists and keep is true, Put writes nothing. An edge keeps its session. The caller must set the flags of both
-// entities.
+// the edge exists and keep is true, Put writes nothing. An edge keeps its session. The caller must
+// set the flags of both entities.
 func (s *Store) Put(e *Edge, verb string, keep bool) (isNew bool, err error) {
 	tx := s.tx
 	oldNumber, exists, err := storage.Connected(tx.Batch, tx.App, e.Source, e.Verb, e.Target)

@@ -2,6 +2,7 @@ package sessions
 
 import (
 	"bytes"
+	"slices"
 
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -16,10 +17,15 @@ import (
 // maxSingleDeletions is the number of records above which they are deleted as a range.
 const maxSingleDeletions = 64
 
-// endLinks ends the links to devices that one session has created.
+// endLinks ends the links to devices that one session has created, or may have created.
 func endLinks(tx *txn.Tx, user, session entity.ID) error {
-	lower, upper := linkRange(tx, user, session)
-	return endLinksIn(tx, user, lower, upper)
+	for _, id := range []entity.ID{session, entity.ImportedSession} {
+		lower, upper := linkRange(tx, user, id)
+		if err := endLinksIn(tx, user, lower, upper); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // endOtherLinks ends the links to devices that all other sessions of a user have created, including
@@ -51,7 +57,9 @@ func endLinksIn(tx *txn.Tx, user entity.ID, lower, upper []byte) error {
 	if len(found) == 0 {
 		return nil
 	}
-	tx.Unlinked = append(tx.Unlinked, user)
+	if !slices.Contains(tx.Unlinked, user) {
+		tx.Unlinked = append(tx.Unlinked, user)
+	}
 	if len(found) > maxSingleDeletions {
 		tx.Batch.DeleteRange(lower, upper)
 		return nil

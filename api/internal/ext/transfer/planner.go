@@ -664,6 +664,7 @@ func (p *planner) addEdge(b *batch, e *transfer.Edge, line uint64) error {
 			return fault.New(fault.IllegalArgument, "invalid membership %.60q from collection %.60q to %.60q", e.Verb, edge.Source.Collection, edge.Target.Collection)
 		}
 		edge.Verb = verb
+		edge.HasSession = e.HasSession && verb == entity.VerbDevices
 	} else if entity.ReservedVerb(e.Verb) {
 		return fault.New(fault.IllegalArgument, "verb %.60q is reserved and cannot be used for a connection", e.Verb)
 	}
@@ -671,6 +672,7 @@ func (p *planner) addEdge(b *batch, e *transfer.Edge, line uint64) error {
 	op, err := extendBatch[command.ImportEdges](b, line, size, limit{batchEdges, batchBytes})
 	if err == nil {
 		op.Edges = append(op.Edges, edge)
+		op.WithSessions = op.WithSessions || edge.HasSession
 	}
 	return err
 }

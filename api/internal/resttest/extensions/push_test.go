@@ -2,6 +2,8 @@ package extensions_test
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
@@ -46,4 +48,49 @@ func TestSecondFactorKeepsTheDeviceOfItsSession(t *testing.T) {
 	if got := linked(); got != "," {
 		t.Errorf("devices after the sign-out = %q, want none", got)
 	}
+}
+
+func TestImportedLinksStayRevocable(t *testing.T) {
+	w := newRestoreEnv(t)
+	w.run("shop", `POST /users {"username":"ana","password":"s3same-pw"}`)
+	w.run("shop", `POST /users {"username":"bo","password":"s3same-pw"}`)
+	w.run("shop", `PUT /users/ana/devices/kiosk {}`)
+	signIn := func(app, user string) string {
+		grant := `{"grant_type":"password","username":"` + user + `","password":"s3same-pw"}`
+		return fmt.Sprint(w.Must("POST", "/acme/"+app+"/token", "", grant).Fields["access_token"])
+	}
+	signOut := func(app, token string) { w.Must("POST", "/acme/"+app+"/users/me/revoketoken?token="+token, token, "") }
+	want := func(app, user, devices string) {
+		t.Helper()
+		var names []string
+		for _, device := range w.send(app, "GET /users/"+user+"/devices").Entities() {
+			names = append(names, fmt.Sprint(device["name"]))
+		}
+		slices.Sort(names)
+		if got := strings.Join(names, " "); got != devices {
+			t.Errorf("devices of %s in %s = %q, want %q", user, app, got, devices)
+		}
+	}
+	phone := signIn("shop", "ana")
+	w.Must("PUT", "/acme/shop/users/me/devices/phone", phone, `{"quiet.notifier.id":"phone"}`)
+	file := w.snapshot("shop")
+
+	w.NewApp("copy")
+	w.restore("copy", file, "")
+	want("copy", "ana", "kiosk phone")
+	signOut("copy", signIn("copy", "ana"))
+	want("copy", "ana", "kiosk")
+
+	w.restore("shop", file, "&replace=true")
+	signOut("shop", signIn("shop", "ana"))
+	want("shop", "ana", "kiosk phone")
+	signOut("shop", phone)
+	want("shop", "ana", "kiosk")
+
+	w.Must("POST", "/acme/shop/users/me/devices/phone", signIn("shop", "bo"), "")
+	if sum := w.Load("shop", w.SuperToken, file, "&credentials=true&replace=true"); sum.Failed != 1 {
+		t.Errorf("restore: %s, want one rejected link", sum)
+	}
+	want("shop", "ana", "kiosk")
+	want("shop", "bo", "phone")
 }

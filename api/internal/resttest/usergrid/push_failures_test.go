@@ -248,8 +248,8 @@ func TestRejectedCredentials(t *testing.T) {
 	w.wantEnd(id, "FINISHED 30 0 30")
 }
 
-// TestDeadSharedSubscriptions verifies that an expired subscription is removed from every device that has it,
-// not only from the message's recipient.
+// TestDeadSharedSubscriptions verifies that an expired subscription is removed from every device
+// that has it, not only from the message's recipient.
 func TestDeadSharedSubscriptions(t *testing.T) {
 	w := newPushWorld(t, pushOptions{shared: true})
 	web := w.notifier(w.services.WebPushBody("web"))

@@ -104,6 +104,49 @@ func TestOutageOfTenMinutes(t *testing.T) {
 	}
 }
 
+func TestRecoveryShortlyBeforeExpiry(t *testing.T) {
+	t.Parallel()
+	apitest.Simulate(t, func(t *testing.T) {
+		w := newSimulatedServicesWorld(t)
+		w.createNotifiers()
+		message := fmt.Sprintf(`{"body":"x","expire":%d}`, time.Now().Add(11*time.Minute).UnixMilli())
+		var ids []string
+		for _, p := range w.platforms() {
+			w.devices(30, p.notifier, p.notifier, p.token)
+			p.service.Fail(providertest.Response{Status: http.StatusServiceUnavailable})
+			ids = append(ids, entityUUID(w.ok("POST", groupTarget(p.notifier)+"/notifications", message)))
+		}
+		time.Sleep(10 * time.Minute)
+		for _, p := range w.platforms() {
+			p.service.Recover()
+		}
+		for _, id := range ids {
+			w.wantEnd(id, "FINISHED 30 0 30")
+		}
+	})
+}
+
+func TestRetryAfterDoesNotDelayLaterMessages(t *testing.T) {
+	t.Parallel()
+	apitest.Simulate(t, func(t *testing.T) {
+		w := newSimulatedServicesWorld(t)
+		w.createNotifiers()
+		for _, p := range w.platforms() {
+			w.devices(12, "early"+p.notifier, p.notifier, p.token)
+			w.devices(30, "late"+p.notifier, p.notifier, p.token)
+			p.service.Fail(providertest.Response{Status: http.StatusServiceUnavailable, Header: http.Header{"Retry-After": {"3600"}}})
+			w.ok("POST", groupTarget("early"+p.notifier)+"/notifications", `{"body":"x"}`)
+			time.Sleep(5 * time.Second)
+			p.service.Recover()
+			id := entityUUID(w.ok("POST", groupTarget("late"+p.notifier)+"/notifications", `{"body":"y"}`))
+			time.Sleep(6 * time.Minute)
+			if got := summary(w.ok("GET", "/notifications/"+id, "").Entity()); got != "FINISHED 30 0 30" {
+				t.Errorf("%s: the later notification is %s", p.notifier, got)
+			}
+		}
+	})
+}
+
 // A broadcast must neither flood a service that is down, nor wait for it forever.
 func TestLastingOutage(t *testing.T) {
 	t.Parallel()

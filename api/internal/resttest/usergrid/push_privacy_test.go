@@ -219,6 +219,48 @@ func TestWaitingMessageDoesNotFollowTheDevice(t *testing.T) {
 	}
 }
 
+// The next user of a device can read its receipts.
+func TestReceiptOmitsMessageOfPreviousUser(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		token string
+		end   func(w *pushWorld, id string)
+	}{
+		"unregistered": {"retry:9", func(w *pushWorld, _ string) { w.ok("PUT", "/devices/phone", `{"quiet.notifier.id":null}`) }},
+		"expired": {"retry:9", func(w *pushWorld, id string) {
+			w.ok("PUT", "/notifications/"+id, fmt.Sprintf(`{"expire":%d}`, time.Now().Add(time.Second).UnixMilli()))
+		}},
+		"in flight": {"slow:25000", func(*pushWorld, string) {}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inQuietWorld(t, nil, func(w *pushWorld) {
+				token := w.signInOn("phone")
+				w.device("phone", "quiet", quoted(c.token))
+				id := w.notify("/users/ana", `{"quiet":"Your code is 4711"}`, "")
+				time.Sleep(20 * time.Second)
+				w.signOut(token)
+				c.end(w, id)
+				w.awaitFinished(id)
+				if r := w.receipt(id); r["payload"] != nil {
+					t.Errorf("receipt = %v, want no payload", r)
+				}
+			})
+		})
+	}
+}
+
+func TestEditTakesOverLinkOfExpiredSession(t *testing.T) {
+	inQuietWorld(t, nil, func(w *pushWorld) {
+		token := w.as("", "POST", "/token", `{"grant_type":"password","username":"ana","password":"sunny-day-1","ttl":1000}`).Fields["access_token"]
+		w.as(fmt.Sprint(token), "PUT", "/users/me/devices/phone", `{"quiet.notifier.id":"phone"}`)
+		time.Sleep(2 * time.Second)
+		next := w.signInOn("tablet")
+		w.as(next, "PUT", "/users/me/devices/phone", `{"deviceModel":"x"}`)
+		w.signOut(next)
+		w.wantReached("/users/ana", "")
+	})
+}
+
 func TestTokenBelongsToItsLastDevice(t *testing.T) {
 	inQuietWorld(t, nil, func(w *pushWorld) {
 		w.ok("POST", "/users", `[{"username":"seller"},{"username":"buyer"}]`)
@@ -229,6 +271,9 @@ func TestTokenBelongsToItsLastDevice(t *testing.T) {
 			{"<ab12 cd36>", "quiet", "AB12CD36"},
 			{"ab12cd37", "QUIET", "<ab12 cd37>"},
 			{"Token-1", byID, "Token-1"},
+			{"Token-2", "quiet", "Token-2\n"},
+			{" Token-3", "quiet", "Token-3"},
+			{"AB12CD38\n", "quiet", "ab12cd38"},
 		} {
 			old := entityUUID(w.ok("POST", "/users/seller/devices", fmt.Sprintf(`{"quiet.notifier.id":%q}`, c.old)))
 			w.ok("POST", "/users/buyer/devices", fmt.Sprintf(`{"%s.notifier.id":%q}`, c.notifier, c.new))

@@ -132,9 +132,9 @@ func TestAppleCredentials(t *testing.T) {
 	})
 }
 
-// TestDeadSharedTokens verifies that a token that APNs reports as invalid is removed from every device,
-// except a device that has since registered the token again. Other error codes are covered by
-// codesOfAPNs.
+// TestDeadSharedTokens verifies that a token that APNs reports as invalid is removed from every
+// device, except a device that has since registered the token again. Other error codes are covered
+// by codesOfAPNs.
 func TestDeadSharedTokens(t *testing.T) {
 	w := newPushWorld(t, pushOptions{shared: true})
 	ios := w.notifier(w.services.AppleBody(t, "ios"))

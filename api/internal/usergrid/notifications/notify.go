@@ -196,7 +196,11 @@ func due(deliver *int64, now int64) (int64, error) {
 func (c *call) checkPayloads(v *storage.View, payloads []byte) ([]byte, error) {
 	switch {
 	case payloads == nil || payloads[0] == 'n':
-		return nil, fault.New(fault.RequiredProperty, "Entity %s requires a property named payloads", c.Type.Name).WithProperty("payloads")
+		remedy := ""
+		if c.Req.App.Owned { // Usergrid defines the wording for other applications.
+			remedy = `, or a "title" or "body"`
+		}
+		return nil, fault.New(fault.RequiredProperty, "Entity %s requires a property named payloads%s", c.Type.Name, remedy).WithProperty("payloads")
 	case payloads[0] != '{':
 		return nil, fault.New(fault.IllegalArgument, `property "payloads" must be a JSON object`)
 	}

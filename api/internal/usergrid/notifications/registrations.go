@@ -14,7 +14,8 @@ import (
 // registrationSuffix is the name suffix of the device properties that record when each push token
 // was registered. If the token is a Web Push subscription, the property also records the
 // subscription's endpoint URL, so that the device can be found regardless of how the subscription's
-// JSON is formatted. For the same reason, it records the digits of a token such as "<ab12 cd34>".
+// JSON is formatted. For the same reason, it records the canonical form of a padded token, such as
+// "<ab12 cd34>".
 const registrationSuffix = ".notifier.registration"
 
 // registrationProperty takes the name of a device property that holds a push token, and returns the
@@ -52,8 +53,8 @@ func recordRegistrations(doc *document.Document, now int64) error {
 			if endpoint, ok := endpointOf(p.Value); ok && p.Value[0] == '"' {
 				b.Name("endpoint").Text(endpoint)
 			}
-			if p.Value[0] == '"' && isPunctuatedHex(jsontext.Unquote(p.Value)) {
-				b.Name("digits").Text(notifier.CanonicalToken(jsontext.Unquote(p.Value)))
+			if token, ok := unpaddedToken(p.Value); ok {
+				b.Name("token").Text(token)
 			}
 			n.value = b.Finish()
 		}
@@ -65,8 +66,14 @@ func recordRegistrations(doc *document.Document, now int64) error {
 	return nil
 }
 
-func isPunctuatedHex(token string) bool {
-	return notifier.IsHexToken(token) && strings.ContainsAny(token, "<> ")
+// unpaddedToken returns the canonical form of a token, if that is shorter than the token.
+func unpaddedToken(value []byte) (string, bool) {
+	if _, isSubscription := endpointOf(value); isSubscription || value[0] != '"' {
+		return "", false
+	}
+	text := jsontext.Unquote(value)
+	token := notifier.CanonicalToken(text)
+	return token, len(token) < len(text)
 }
 
 // endpointOf returns the endpoint of a push subscription, which is a JSON object or a string that

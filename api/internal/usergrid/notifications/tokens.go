@@ -99,9 +99,9 @@ func (r Recipients) DevicesWithToken(ctx context.Context, v *storage.View, app e
 	}
 	text := entity.Value{Class: entity.StringClass, String: casefold.String(token)}
 	where := &ql.Or{}
-	names := []string{property, property + ".endpoint", registrationProperty(property) + ".endpoint"}
-	if notifier.IsHexToken(token) {
-		names = []string{property, registrationProperty(property) + ".digits"}
+	names := []string{property, registrationProperty(property) + ".token"}
+	if !notifier.IsHexToken(token) {
+		names = append(names, property+".endpoint", registrationProperty(property)+".endpoint")
 	}
 	for _, name := range names {
 		where.List = append(where.List, &ql.Compare{Property: name, Op: ql.Equal, Value: text})

@@ -115,11 +115,22 @@ func (e *exporter) edge(ids *entityIDs, verbs map[entity.VerbID]string, one *edg
 	if !ok {
 		return fault.New(fault.Corrupt, "missing name for connection verb %d of application %d in partition %d", one.verb, e.App, e.view.Partition())
 	}
-	member := entity.ReservedVerb(verb)
-	if member {
+	kind := transfer.Connection
+	if entity.ReservedVerb(verb) {
+		kind = transfer.Membership
 		verb = strings.TrimPrefix(verb, "\x00")
 		if _, _, _, exported := entity.Membership(verb); !exported {
 			return nil
+		}
+	}
+	if verbs[one.verb] == entity.VerbDevices {
+		link := storage.Edge{Source: one.source, Target: one.target, Verb: one.verb, Number: one.eseq}
+		_, hasSession, err := storage.ReadLinkSession(e.view, e.App, link)
+		if err != nil {
+			return err
+		}
+		if hasSession {
+			kind = transfer.SessionLink
 		}
 	}
 	from, ok, err := ids.of(one.source)
@@ -130,7 +141,7 @@ func (e *exporter) edge(ids *entityIDs, verbs map[entity.VerbID]string, one *edg
 	if err != nil || !ok {
 		return err
 	}
-	e.writer.Edge(member, e.quotedName(one.source.Collection), from, transfer.MustMarshal(verb), e.quotedName(one.target.Collection), to)
+	e.writer.Edge(kind, e.quotedName(one.source.Collection), from, transfer.MustMarshal(verb), e.quotedName(one.target.Collection), to)
 	return nil
 }
 
