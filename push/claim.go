@@ -262,8 +262,11 @@ func (t *claimPass) readDevice(it *item) (failure *provider.Result, err error) {
 		return &r, nil
 	}
 	reaches, err := t.engine.reaches(t.view, t.queue.app, it.user, it.device)
-	if err != nil || reaches {
+	if err != nil {
 		return nil, err
+	}
+	if reaches {
+		return nil, nil
 	}
 	r := provider.Fail(codeUnlinked, "the device has left the user, or the user was deactivated")
 	return &r, nil

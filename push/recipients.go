@@ -70,8 +70,11 @@ func (r *resolver) nextPage() (items []command.NewDelivery, next []byte, err err
 	// A device can have several deliveries, so a page may not fit into one command.
 	for limit := r.cfg.PageSize; ; limit /= 2 {
 		items, next, err = r.readPage(limit)
-		if err != nil || len(items) <= command.MaxDeliveries {
+		if err != nil {
 			return items, next, err
+		}
+		if len(items) <= command.MaxDeliveries {
+			return items, next, nil
 		}
 	}
 }

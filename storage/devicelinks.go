@@ -37,8 +37,11 @@ func ReadLinkSession(r Reader, app entity.AppID, e Edge) (s entity.LinkSession, 
 // HasLinkEnded reports whether the session that has linked a device has been revoked.
 func HasLinkEnded(r Reader, app entity.AppID, link Edge) (bool, error) {
 	s, hasSession, err := ReadLinkSession(r, app, link)
-	if err != nil || !hasSession {
+	if err != nil {
 		return false, err
+	}
+	if !hasSession {
+		return false, nil
 	}
 	isListed, err := tables.SessionDevices.In(app).Of(s.User).Has(r, entity.SessionDevice{Session: s.Session, Device: link.Target})
 	return !isListed, err
@@ -52,16 +55,25 @@ func IsDeviceLinked(v *View, app entity.AppID, user, device entity.End) (bool, e
 		return false, err
 	}
 	number, connected, err := Connected(v, app, user, verb, device)
-	if err != nil || !connected {
+	if err != nil {
 		return false, err
+	}
+	if !connected {
+		return false, nil
 	}
 	ended, err := HasLinkEnded(v, app, Edge{Source: user, Target: device, Verb: verb, Number: number})
-	if err != nil || ended {
+	if err != nil {
 		return false, err
 	}
+	if ended {
+		return false, nil
+	}
 	task, isRecovering, err := tables.Tasks.Get(v, entity.EdgeTaskID(entity.TaskUnlinkDevices, app, user, 0))
-	if err != nil || !isRecovering {
+	if err != nil {
 		return true, err
+	}
+	if !isRecovering {
+		return true, nil
 	}
 	revoked, err := entity.DecodeDeviceLinks(task.Body)
 	return number >= revoked.Before, err

@@ -64,8 +64,11 @@ func dropEndedLinks(_ context.Context, job *Job) (_ Step, err error) {
 	ended := false
 	err = storage.ScanDeviceLinks(view, job.Task.App, &links, func(link storage.Edge) (more bool, err error) {
 		ended, err = storage.HasLinkEnded(view, job.Task.App, link)
-		if err != nil || ended {
+		if err != nil {
 			return false, err
+		}
+		if ended {
+			return false, nil
 		}
 		rest.Before = link.Number
 		searched++

@@ -54,8 +54,11 @@ func ParseContent(notification []byte) (*Content, error) {
 		return nil, err
 	}
 	data, err := contentValue(notification, "data")
-	if err != nil || data == nil {
+	if err != nil {
 		return c, err
+	}
+	if data == nil {
+		return c, nil
 	}
 	return c, c.setData(data)
 }

@@ -16,7 +16,10 @@ func FuzzParseContent(f *testing.F) {
 			return
 		}
 		c, err := ParseContent([]byte(text))
-		if err != nil || len(text) > maxContentValue/6 {
+		if err != nil {
+			return
+		}
+		if len(text) > maxContentValue/6 {
 			return
 		}
 		again, err := ParseContent(Marshal(c))

@@ -25,8 +25,11 @@ var revokedDevicesQuota = edges.Quota{Edges: 250, Bytes: 4 << 20}
 // also marks those links as revoked; see [storage.IsDeviceLinked].
 func revokeDevices(tx *Tx, id entity.ID) error {
 	user, found, err := tx.Finder.Locate(id)
-	if err != nil || !found {
+	if err != nil {
 		return err
+	}
+	if !found {
+		return nil
 	}
 	links := entity.DeviceLinks{User: user}
 	if links.Before, err = tx.edges.NextNumber(); err != nil {

@@ -151,8 +151,11 @@ func overlapsStored(tx *data.Tx, op *command.QueueDeliveries) (found bool, err e
 func noteToken(tx *data.Tx, notification entity.Seq, token [16]byte) (known bool, err error) {
 	tokens := tables.DeliveryTokens.In(tx.App).Of(notification)
 	known, err = tokens.Has(tx.Batch, token)
-	if err != nil || known {
+	if err != nil {
 		return known, err
+	}
+	if known {
+		return known, nil
 	}
 	tokens.Put(tx.Batch, token, struct{}{})
 	return false, nil

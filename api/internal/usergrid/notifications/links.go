@@ -18,8 +18,11 @@ func (Recipients) Reaches(v *storage.View, app entity.AppID, user, device entity
 		return false, err
 	}
 	linked, err := storage.IsDeviceLinked(v, app, entity.End{Collection: users, Seq: user}, entity.End{Collection: devices, Seq: device})
-	if err != nil || !linked {
+	if err != nil {
 		return false, err
+	}
+	if !linked {
+		return false, nil
 	}
 	suspended, err := isSuspended(v, app, users, user)
 	return !suspended, err
@@ -28,8 +31,11 @@ func (Recipients) Reaches(v *storage.View, app entity.AppID, user, device entity
 // isSuspended reports whether a user is deactivated, disabled or deleted.
 func isSuspended(v *storage.View, app entity.AppID, users entity.CollectionID, user entity.Seq) (bool, error) {
 	e, found, err := storage.ReadEntity(v.Transient(), app, users, user)
-	if err != nil || !found {
+	if err != nil {
 		return true, err
+	}
+	if !found {
+		return true, nil
 	}
 	activated, _ := jsontext.Find(e.JSON, "activated")
 	disabled, _ := jsontext.Find(e.JSON, "disabled")

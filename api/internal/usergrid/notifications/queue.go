@@ -220,8 +220,11 @@ func (c *call) inFlightDevices(v *storage.View, notification entity.Seq, positio
 	}
 	err = storage.OpenDeliveries(v, app, notification, after, func(number entity.Seq, _ entity.Delivery) (bool, error) {
 		listed, err := hasEarlierDelivery(v, app, notification, number)
-		if err != nil || listed {
+		if err != nil {
 			return true, err
+		}
+		if listed {
+			return true, nil
 		}
 		e, found, err := storage.ReadEntity(v, app, col, entity.DeviceOfDelivery(number))
 		if found {
@@ -241,8 +244,11 @@ func hasEarlierDelivery(v *storage.View, app entity.AppID, notification, number 
 	device := entity.DeviceOfDelivery(number)
 	for slot := uint16(0); entity.DeliveryNumber(device, slot) < number; slot++ {
 		d, _, err := tables.Deliveries.In(app).Of(notification).Get(v, entity.DeliveryNumber(device, slot))
-		if err != nil || d.State == entity.DeliveryOpen {
+		if err != nil {
 			return true, err
+		}
+		if d.State == entity.DeliveryOpen {
+			return true, nil
 		}
 	}
 	return false, nil
@@ -340,8 +346,11 @@ func (c *call) notifierKeys(v *storage.View, e *entity.Entity) (iter.Seq[string]
 // notifierIDs returns the UUIDs of the application's newest notifiers.
 func (c *call) notifierIDs(v *storage.View) (ids []string, err error) {
 	col, ok, err := storage.ReadCollectionID(v, c.Req.App.Number, notifierCollection)
-	if err != nil || !ok {
+	if err != nil {
 		return nil, err
+	}
+	if !ok {
+		return nil, nil
 	}
 	page, err := c.engine.Run(c.Req.Context(), v, &query.Request{
 		App: c.Req.App.Number, For: query.Unrestricted, From: entities.SourceOf(col, schema.Default(notifierCollection)),

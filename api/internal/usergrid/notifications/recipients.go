@@ -308,8 +308,11 @@ func (w *walk) visit(i int, col entity.CollectionID, owner entity.End, row *quer
 		row.Entity.JSON = nil
 		if w.skipsSuspended && hops[w.steps[i].collection].verb == entity.VerbDevices {
 			suspended, err := isSuspended(w.view, w.app, col, row.Entity.Seq)
-			if err != nil || suspended {
+			if err != nil {
 				return true, err
+			}
+			if suspended {
+				return true, nil
 			}
 		}
 		return w.walkStep(i+1, entity.End{Collection: col, Seq: row.Entity.Seq})
@@ -319,8 +322,11 @@ func (w *walk) visit(i int, col entity.CollectionID, owner entity.End, row *quer
 	}
 	if i > 0 {
 		linked, err := storage.IsDeviceLinked(w.view, w.app, owner, entity.End{Collection: col, Seq: row.Entity.Seq})
-		if err != nil || !linked {
+		if err != nil {
 			return true, err
+		}
+		if !linked {
+			return true, nil
 		}
 	}
 	w.bytes += len(row.Entity.JSON)

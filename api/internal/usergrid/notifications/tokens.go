@@ -94,8 +94,11 @@ func (r Recipients) DevicesWithToken(ctx context.Context, v *storage.View, app e
 		return nil, nil
 	}
 	col, ok, err := storage.ReadCollectionID(v, app, typ.Collection)
-	if err != nil || !ok {
+	if err != nil {
 		return nil, err
+	}
+	if !ok {
+		return nil, nil
 	}
 	text := entity.Value{Class: entity.StringClass, String: casefold.String(token)}
 	where := &ql.Or{}
