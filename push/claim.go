@@ -94,6 +94,9 @@ type claimPass struct {
 	found int
 
 	properties []byte // the stored notifier
+	// current is the notification that was scanned last. A broadcast is scanned several times.
+	current       *preparedNotification
+	currentNumber entity.Seq
 }
 
 // scanNotification claims the next group of due deliveries of one notification.
@@ -132,17 +135,30 @@ func (t *claimPass) scanNotification(number entity.Seq, w *scanState) error {
 	if len(due) == 0 {
 		return nil
 	}
-	n, err := t.prepare(number)
+	if t.current == nil || t.currentNumber != number {
+		t.current, err = t.prepare(number)
+		if err != nil {
+			return err
+		}
+		t.currentNumber = number
+	}
+	return t.claimGroup(due, w)
+}
+
+// claimGroup claims the deliveries of the current notification, as far as the memory allows.
+func (t *claimPass) claimGroup(due []keys.Due, w *scanState) (err error) {
+	from, err := t.openSources(t.currentNumber)
 	if err != nil {
 		return err
 	}
+	defer func() { err = errors.Join(err, from.close()) }()
 	for _, d := range due {
-		if err := t.claimDelivery(n, d); err != nil {
+		if err := t.claimDelivery(from, t.current, d); err != nil {
 			return err
 		}
 		if !t.hasMemory() {
 			w.from, w.started = d, true
-			t.scans.enqueue(number)
+			t.scans.enqueue(t.currentNumber)
 			break
 		}
 	}
@@ -198,8 +214,8 @@ func (t *claimPass) prepare(number entity.Seq) (*preparedNotification, error) {
 
 // claimDelivery claims one delivery, and either queues it for sending or finishes it immediately if
 // it cannot be sent.
-func (t *claimPass) claimDelivery(n *preparedNotification, at keys.Due) error {
-	d, ok, err := tables.Deliveries.In(t.queue.app).Of(at.Notification).Get(t.view, at.Device)
+func (t *claimPass) claimDelivery(from *sources, n *preparedNotification, at keys.Due) error {
+	d, ok, err := tables.Deliveries.In(t.queue.app).Of(at.Notification).Get(from.deliveries, at.Device)
 	if err != nil {
 		return err
 	}
@@ -207,7 +223,7 @@ func (t *claimPass) claimDelivery(n *preparedNotification, at keys.Due) error {
 		return nil
 	}
 	it := &item{deliveryKey: deliveryKey{at.Notification, at.Device}, notif: n.storedNotification, route: t.route, user: d.User, payload: n.payload, queuedAt: time.UnixMilli(d.Queued), attempts: d.Attempts}
-	failure, err := t.readDevice(it)
+	failure, err := t.readDevice(from, it)
 	if err != nil {
 		return err
 	}
@@ -244,8 +260,8 @@ func (t *claimPass) claimDelivery(n *preparedNotification, at keys.Due) error {
 
 // readDevice loads the device's ID and token into the item. It returns a failure result if the
 // device has been deleted, has no token, or has left the user to whom the delivery is addressed.
-func (t *claimPass) readDevice(it *item) (failure *provider.Result, err error) {
-	e, ok, err := readDevice(t.view, t.queue.app, entity.DeviceOfDelivery(it.device))
+func (t *claimPass) readDevice(from *sources, it *item) (failure *provider.Result, err error) {
+	e, ok, err := from.device(entity.DeviceOfDelivery(it.device))
 	if err != nil {
 		return nil, err
 	}

@@ -15,6 +15,7 @@ const (
 	maxClaimed              = 2000 // maximum number of claimed deliveries whose outcome is not yet written
 	claimBatchSize          = 256  // number of deliveries claimed per scan
 	reservedInFlight        = 2    // in-flight messages per pool that do not count against the node's limit
+	leadershipCacheTime     = 2 * time.Millisecond
 	slotRetryDelay          = 10 * time.Millisecond
 	rescanInterval          = 5 * time.Second // interval at which an idle pool rescans if it is not woken
 	readRetryDelay          = time.Second     // delay before retrying after a failed partition read
@@ -74,6 +75,7 @@ type pool struct {
 	next           time.Time // time at which the next delivery becomes due
 	lastFullScan   time.Time // time of the last scan over all unfinished deliveries
 	lastRefresh    time.Time // time at which the notifier was last loaded
+	lastLeading    time.Time // time at which the node was last known to lead
 	lastOutageLog  time.Time
 	lastUsed       time.Time // time at which the pool last had work
 }
@@ -116,7 +118,7 @@ func (p *pool) run() {
 		short := p.queue.shortOfMemory(now)
 		p.yielding = short && now.After(turnEnd)
 		done := p.queue.ctx.Done()
-		isLeader := p.queue.isLeader()
+		isLeader := p.isLeader(now)
 		until := now.Add(rescanInterval)
 		if isLeader {
 			until = earlier(until, p.work(now))
@@ -161,6 +163,19 @@ func (p *pool) run() {
 	}
 }
 
+// isLeader is like [appQueue.isLeader], but trusts a positive result for leadershipCacheTime,
+// because a busy pool asks after every few messages.
+func (p *pool) isLeader(now time.Time) bool {
+	if now.Sub(p.lastLeading) < leadershipCacheTime {
+		return p.queue.ctx.Err() == nil
+	}
+	if !p.queue.isLeader() {
+		return false
+	}
+	p.lastLeading = now
+	return true
+}
+
 func earlier(a, b time.Time) time.Time {
 	if b.IsZero() || a.Before(b) {
 		return a
@@ -195,7 +210,7 @@ func (p *pool) work(now time.Time) (until time.Time) {
 		if err := p.queue.limitRead(p.queue.ctx, func(context.Context) error { return p.claimDue(time.Now()) }); err != nil {
 			p.drained, p.next = true, p.logReadError(now, err)
 		}
-		if !p.queue.isLeader() { // The read may have waited.
+		if !p.isLeader(time.Now()) { // The read may have waited.
 			return now
 		}
 		if !now.Before(p.memoryRetry) && p.wantsClaims() && len(p.ready) == 0 {

@@ -50,17 +50,13 @@ func Marshal(value any) json.RawMessage {
 	return bytes.TrimRight(out.Bytes(), "\n")
 }
 
-// JSONString decodes a JSON string. It returns false if raw is not a string.
+// JSONString decodes a string from valid JSON. It returns false if raw is not a string.
 func JSONString(raw json.RawMessage) (string, bool) {
 	raw = bytes.TrimSpace(raw)
-	if len(raw) == 0 || raw[0] != '"' {
+	if len(raw) < 2 || raw[0] != '"' {
 		return "", false
 	}
-	var text string
-	if err := json.Unmarshal(raw, &text); err != nil {
-		return "", false
-	}
-	return text, true
+	return jsontext.Unquote(raw), true
 }
 
 // IsObject reports whether raw, which must be valid JSON, is an object.
