@@ -289,13 +289,14 @@ COSTTIME ?= 2m
 cost:
 	$(if $(SHORT),@echo "runs only in the full form",$(GO) test -vet=off -v -run '^$$' -bench CostPerUnit -benchtime 1x ./raftfsm -cost-search $(COSTTIME))
 
-# Records the logs of the tests with their results, for the next release; see docs/versions.md.
+# Records the logs of the tests with their results, for the next release; see
+# docs/contributing/releases.md.
 corpus:
 	@set -e; dir="$$(mktemp -d)"; \
 	CORPUS="$$dir" $(GO) test -tags corpus -vet=off -count 1 -timeout 60m ./raftfsm $(REST); \
 	$(GO) test -vet=off -count 1 -timeout 60m -run TestCorpus ./raftfsm -corpus "$$dir" -complete-corpus; \
 	echo "To replay the logs, run: go test ./raftfsm -run TestCorpus -corpus $$dir"
 
-# Upgrades a cluster of the latest release to the work tree; see docs/versions.md.
+# Upgrades a cluster of the latest release to the work tree; see docs/contributing/releases.md.
 upgrade:
 	.ci/upgrade

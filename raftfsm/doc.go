@@ -46,5 +46,6 @@
 //     workload to workloadfeatures_test.go. Then run "make upgrade".
 //
 // A command of a released protocol must keep its writes, its outcome and its cost. Put new
-// behavior, including any additional read, behind a check of tx.Protocol; see docs/versions.md.
+// behavior, including any additional read, behind a check of tx.Protocol; see
+// docs/contributing/releases.md.
 package raftfsm

@@ -194,7 +194,7 @@ func TestThrottledCommandUsesATenthOfItsBudget(t *testing.T) {
 
 // TestPricesArePinned fails if the work charged for a command changes. Replicas that run different
 // releases must charge the same amount, so a change requires a new protocol version; see
-// docs/versions.md.
+// docs/contributing/releases.md.
 func TestPricesArePinned(t *testing.T) {
 	goldentest.Compare(t, "prices.golden", workloadPrices(t))
 }

@@ -1,4 +1,5 @@
-# Publishes a tagged release after the full form of CI has passed; see docs/versions.md.
+# Publishes a tagged release after the full form of CI has passed; see
+# docs/contributing/releases.md.
 name: Release
 
 on:

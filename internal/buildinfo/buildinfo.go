@@ -4,7 +4,8 @@ package buildinfo
 import "runtime/debug"
 
 // Version is the version of Trellis. A release has a version such as 0.1.0, and a development build
-// has the next version with the suffix -dev. See docs/versions.md for the release process.
+// has the next version with the suffix -dev. See docs/contributing/releases.md for the release
+// process.
 const Version = "0.6.0-dev"
 
 // Commit returns the commit that the program was built from, with the suffix "+changes" if the

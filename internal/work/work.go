@@ -3,7 +3,8 @@
 //
 // One unit is about one nanosecond of CPU time on a small cloud server, assuming worst-case input.
 // Typical input is processed faster. The costs that callers charge determine the outcome of
-// replicated commands, so they are part of the replication protocol (see docs/versions.md).
+// replicated commands, so they are part of the replication protocol (see
+// docs/contributing/releases.md).
 package work
 
 import "errors"

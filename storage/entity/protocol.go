@@ -8,8 +8,8 @@ import (
 
 // Supported protocol versions. A protocol version determines the format of log commands, of the
 // data that those commands write, and of the messages between nodes. A cluster uses the newest
-// version that all of its members support. See docs/versions.md for when to increase these
-// constants.
+// version that all of its members support. See docs/contributing/releases.md for when to increase
+// these constants.
 const (
 	// Protocol is the newest protocol version that this binary supports.
 	Protocol = 16

@@ -1,6 +1,6 @@
 // Package corpus stores the logs of state machines in files, together with the results that a
 // release has computed for them. Replaying the files shows whether later code still follows that
-// release's protocol; see docs/versions.md.
+// release's protocol; see docs/contributing/releases.md.
 //
 // A file is a stream of gob values: one [Start], followed by an [Entry] for each log entry.
 package corpus
