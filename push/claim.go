@@ -288,8 +288,8 @@ func (t *claimPass) readDevice(from *sources, it *item) (failure *provider.Resul
 	return &r, nil
 }
 
-// reaches reports whether the device of a delivery still belongs to the user to whom the delivery is
-// addressed, if there is one.
+// reaches reports whether the device of a delivery still belongs to the user to whom the delivery
+// is addressed, if there is one.
 func (e *Engine) reaches(v *storage.View, app entity.AppID, user, delivery entity.Seq) (bool, error) {
 	if user == 0 {
 		return true, nil
