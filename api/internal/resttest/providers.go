@@ -113,7 +113,8 @@ func (l *FakeProvider) exchange(w http.ResponseWriter, r *http.Request) {
 	if l.ClientSecret == "" {
 		isRegistered = !inHeader
 	}
-	if usesBoth || !isRegistered || id != l.ClientID || secret != l.ClientSecret {
+	isKnownClient := id == l.ClientID && secret == l.ClientSecret
+	if usesBoth || !isRegistered || !isKnownClient {
 		fail("invalid_client")
 		return
 	}
