@@ -125,6 +125,13 @@ func (e *exporter) edge(ids *entityIDs, verbs map[entity.VerbID]string, one *edg
 	}
 	if verbs[one.verb] == entity.VerbDevices {
 		link := storage.Edge{Source: one.source, Target: one.target, Verb: one.verb, Number: one.eseq}
+		ended, err := storage.HasLinkEnded(e.view, e.App, link)
+		if err != nil {
+			return err
+		}
+		if ended { // A task has yet to remove it.
+			return nil
+		}
 		_, hasSession, err := storage.ReadLinkSession(e.view, e.App, link)
 		if err != nil {
 			return err
