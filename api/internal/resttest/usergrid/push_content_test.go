@@ -144,3 +144,29 @@ func TestMessageToDevicesWithManyTokens(t *testing.T) {
 		w.wantEnd(entityUUID(w.ok("POST", "/devices/*/notifications", `{"title":"a"}`)), "FINISHED 1200 0 1200")
 	})
 }
+
+func TestOwnerApplicationRejectsTextNextToPayloads(t *testing.T) {
+	inQuietWorld(t, nil, func(w *pushWorld) {
+		w.App = "/management/orgs/acme"
+		w.ok("POST", "/apps", `{"name":"store","access":"owner"}`)
+		w.App = "/acme/store"
+		w.ok("POST", "/notifiers", `{"name":"quiet","provider":"noop"}`)
+		const all, later = "/devices/*/notifications", `"deliver":4000000000`
+		native := "/notifications/" + entityUUID(w.ok("POST", all, `{"payloads":{"quiet":"x"},`+later+`}`))
+		common := "/notifications/" + entityUUID(w.ok("POST", all, `{"title":"x",`+later+`}`))
+		for _, c := range []struct{ method, path, body, want string }{
+			{"POST", all, `{"title":"a","payloads":{"quiet":"x"}}`, `must not have a "title"`},
+			{"POST", all, `[{"Body":"a","payloads":{}}]`, `must not have a "body"`},
+			{"POST", all, `{"url":"/a"}`, `or a "title" or "body"`},
+			{"PUT", native, `{"title":"a"}`, `must not have a "title"`},
+			{"PUT", common, `{"payloads":{"quiet":"x"}}`, `must not have a "title"`},
+		} {
+			a := w.do(c.method, c.path, c.body)
+			if a.Status != 400 || !strings.Contains(fmt.Sprint(a.Fields["error_description"]), c.want) {
+				t.Errorf("%s %s: %d %s", c.method, c.body, a.Status, a.Body)
+			}
+		}
+		w.ok("PUT", common, `{"title":null,"payloads":{"quiet":"x"}}`)
+		w.ok("PUT", native, `{"canceled":true}`)
+	})
+}

@@ -79,16 +79,8 @@ func (c *call) reviseStarted(v *storage.View, e *entity.Entity, f entity.Notific
 
 // revisePending returns the change to a notification whose delivery has not started.
 func (c *call) revisePending(v *storage.View, e *entity.Entity, f entity.NotificationProperties, a *notificationInput, cancels bool) (revision, error) {
-	if a.payloads != nil {
-		payloads, err := c.checkPayloads(v, a.payloads)
-		if err != nil {
-			return revision{}, err
-		}
-		a.doc.SetAs("payloads", payloads)
-	} else if hasContent(e.JSON) {
-		if err := c.checkContent(e.JSON, a.doc); err != nil {
-			return revision{}, err
-		}
+	if err := c.reviseMessage(v, e.JSON, a); err != nil {
+		return revision{}, err
 	}
 	if a.deliver != nil {
 		deliver, err := due(a.deliver, c.Now())
