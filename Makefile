@@ -59,7 +59,7 @@ JS_SOURCES = 'web/**/*.{js,ts}' 'sdk/{src,test}/**/*.{js,ts}' \
 	'examples/chat/{public/*.js,test/*.mjs,functions/index.ts}' \
 	'examples/clients/{*.js,example.ts,functions/index.ts}'
 
-.PHONY: run trellis require-go portal polyfills build release check format lint layers test e2e core forwarded http2 race alerts alerts-faults \
+.PHONY: run trellis require-go portal polyfills build release check format lint layers test test-all e2e core forwarded http2 race alerts alerts-faults \
 	browser client test-client format-js lint-js reference fuzz bench soak soak-ci survive planned \
 	campaign cost corpus upgrade proxies services s3 s3-tests test-example test-generated race-build test-server
 
@@ -103,6 +103,10 @@ layers:
 # Runs all but the expensive tests. "make lint" and "go test ./..." run vet.
 test: require-go
 	$(GO) test -short -vet=off ./...
+
+# Runs "go test ./...". The short form omits the tests that "make test" runs in the same way.
+test-all:
+	$(GO) test $(if $(SHORT),-vet=off $$(.ci/expensive-tests),./...)
 
 # Runs the tests at full size, and those that need curl, openssl or Node.js. The packages run one at
 # a time, because several of them use all CPUs, and their servers have the timeouts of production.

@@ -22,7 +22,7 @@ const (
 // if it has no expiration time.
 //
 // Attempts are numbered from 1. The backoff never exceeds the limit argument, unless the push
-// service requests a longer delay. The jitter must be in [0, 1).
+// service requests a longer delay. The jitter must be in [0, 1), and varies it by a fifth.
 func nextAttempt(r provider.Result, attempt int, limit time.Duration, now, queuedAt, expires time.Time, jitter float64) (time.Time, bool) {
 	if expires.IsZero() {
 		expires = queuedAt.Add(retryLifetime)

@@ -10,6 +10,7 @@ import (
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/internal/testutil/testscale"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
 const checkReview = `
@@ -64,7 +65,12 @@ func TestHooks(t *testing.T) {
 		s.Fails(c[1], c[2], thing(s.AdminToken, c[0]))
 	}
 	list := func(n int, element string) string { return "[" + strings.Repeat(element+",", n-1) + element + "]" }
-	s.Fails(resttest.FunctionFailed, "one request", resttest.ShopRequest(s.AdminToken, "POST", "/things", list(1000, `{"code":"for (let i = 0; i < 4e4; i++);"}`)))
+	// A thread's CPU clock keeps running while a hypervisor pauses the machine, so a pause can
+	// exhaust the limit of one run first.
+	shortRuns := resttest.ShopRequest(s.AdminToken, "POST", "/things", list(1000, `{"code":"for (let i = 0; i < 4e4; i++);"}`))
+	waittest.Until(t, "the request exceeds its limit", func() bool {
+		return strings.Contains(s.Rejected(resttest.FunctionFailed, shortRuns).Text, "one request")
+	})
 	if text, err := s.Metrics(); err != nil || !strings.Contains(text, `trellis_http_responses_total{class="5xx"} 0`) {
 		t.Errorf("hook failures count as server errors: %v", err)
 	}

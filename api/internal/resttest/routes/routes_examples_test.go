@@ -326,7 +326,7 @@ func adjustDataExamples() {
 		r.body, r.contentType = "content", "application/octet-stream"
 	}})
 	for _, recipients := range []string{"devices", "users", "groups"} {
-		adjust("POST "+app+"/"+recipients+"/{entity}/notifications", routeExample{set: `"payloads": {"{notifiers}": "Hi"}`})
+		adjust("POST "+app+"/"+recipients+"/{entity}/notifications", routeExample{set: `"data": {"notifier": "{notifiers}"}`})
 	}
 
 	connect := func(f *fixture, r *exampleRequest) { f.do("POST", r.path, "") }

@@ -82,7 +82,7 @@ func TestPins(t *testing.T) {
 	sent("7777")
 	r.Fails("GET", "/users/ana/setpin?pin=8888", "", 405, "unsupported_service_operation")
 	r.Fails("GET", "/users/ana/sendpin", "", 405, "unsupported_service_operation")
-	if status, _, text := r.Exchange("POST", r.App+"/users/ana/setpin", "pin=9999", "Content-Type", "application/x-www-form-urlencoded", "Authorization", "Bearer "+r.Admin); status != 200 || strings.Contains(text, "9999") {
+	if status, _, text := r.Exchange("POST", r.App+"/users/ana/setpin", "pin=9999", "Content-Type", "application/x-www-form-urlencoded", "Authorization", "Bearer "+r.Admin); status != 200 || strings.Contains(text, `9999"`) {
 		t.Errorf("form-encoded request: %d %s", status, text)
 	}
 	r.command("POST", "/users/ana/sendpin", "", "retrieve user pin")

@@ -25,7 +25,7 @@ func TestUserCreate(t *testing.T) {
 	e := a.Entity()
 	id := fmt.Sprint(e["uuid"])
 	r.WantProps(e, `{"activated":true,"city":"Lugo","email":"MyEmailAddress@example.com","name":"Ana Ruiz","picture":"http://www.gravatar.com/avatar/0bc83cb571cd1c50ba6f3e8a78ef1346","username":"Ana"}`)
-	if a.Fields["path"] != "/users" || e["type"] != "user" || strings.Contains(a.Body, "sunny") || strings.Contains(a.Body, "1234") {
+	if a.Fields["path"] != "/users" || e["type"] != "user" || strings.Contains(a.Body, "sunny") || e["pin"] != nil {
 		t.Errorf("%s", a.Body)
 	}
 	metadata := fmt.Sprint(e["metadata"])

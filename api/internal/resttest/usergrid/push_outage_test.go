@@ -12,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/node/simtest"
 	"github.com/trellisdb/trellis/push"
+	"github.com/trellisdb/trellis/push/provider"
 	"github.com/trellisdb/trellis/push/providertest"
 )
 
@@ -83,7 +84,9 @@ func TestOutageOfTenMinutes(t *testing.T) {
 				for _, p := range w.platforms() {
 					p.service.Recover()
 				}
-				time.Sleep(6*time.Minute + time.Second)
+				// An attempt that began just before the recovery hangs until its timeout, and is followed
+				// by the longest backoff, with its jitter.
+				time.Sleep(provider.DefaultConfig().Timeout + push.DefaultConfig().RetryCap*6/5 + time.Second)
 
 				for i, p := range w.platforms() {
 					if n := w.ok("GET", "/notifications/"+lasting[i], "").Entity(); summary(n) != fmt.Sprintf("FINISHED %d 0 %[1]d", audience) {
