@@ -110,7 +110,6 @@ func TestStartRejectsInvalidConfig(t *testing.T) {
 	for want, settings := range map[string]map[string]any{
 		`unknown setting "partitons"`: {"partitons": 2},
 		`unknown setting "log-level"`: {"log-level": "debug"},
-		`use "trellis export"`:        {"export-endpoint": "https://s3.example"},
 		"must not both be set":        {"data-dir": "other"},
 		"partitions":                  {"partitions": 0},
 		"cache-mb":                    {"cache-mb": "many"},

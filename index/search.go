@@ -1,7 +1,7 @@
 package index
 
 import (
-	"fmt"
+	"errors"
 	"unicode/utf8"
 
 	"github.com/trellisdb/trellis/internal/work"
@@ -10,10 +10,8 @@ import (
 )
 
 // ErrOldSearch reports a search index without [entity.Constraint.AllScripts], whose entries this
-// release cannot compute. It halts the state machine, because the replica would otherwise diverge.
-var ErrOldSearch = fmt.Errorf("%w: a search index still has the words of Trellis 0.2; run Trellis 0.3 until the "+
-	"collection is reindexed (GET /{collection}/_reindex shows the progress, and POST restarts a canceled reindex) "+
-	"or completely dropped or moved, stop the node with SIGTERM, and upgrade it again", entity.ErrOldData)
+// release cannot compute. Such indexes are deleted before a replica starts.
+var ErrOldSearch = errors.New("search index has the words of Trellis 0.2")
 
 // Prices of a character that is not ASCII, per byte before and after normalization.
 const (

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/node/internal/gossip"
 	"github.com/trellisdb/trellis/node/internal/membership"
 	"github.com/trellisdb/trellis/node/internal/replica"
@@ -150,8 +151,8 @@ func (n *Node) tryJoin(ctx context.Context) (*replica.Replica, string, error) {
 		default:
 			continue
 		}
-		if err := entity.CheckProtocol(min(p.Protocol, entity.Protocol)); err != nil {
-			return nil, "", fmt.Errorf("join node %s: %w", p.ID, err)
+		if err := checkPeer(p); err != nil {
+			return nil, "", err
 		}
 	}
 	if len(formed) > 0 {
@@ -274,7 +275,7 @@ func (n *Node) localMember() entity.Member {
 	return entity.Member{
 		ID: n.ID(), State: entity.Active,
 		ClusterAddr: n.advertised.cluster, GossipAddr: n.advertised.gossip, HTTPAddr: n.cfg.HTTPAddr,
-		Zone: n.cfg.Zone, Version: n.cfg.Version, Protocol: entity.Protocol, Joined: time.Now().UnixMilli(),
+		Zone: n.cfg.Zone, Version: n.cfg.Version, Protocol: protocol.Newest, Joined: time.Now().UnixMilli(),
 	}
 }
 
@@ -356,10 +357,10 @@ func (n *Node) register(ctx context.Context, m entity.Member, replaces bool) err
 	if err != nil {
 		return err
 	}
-	if err := entity.CheckProtocol(needed); err != nil { // The version may have been only in the log.
+	if err := protocol.Check(needed); err != nil { // The version may have been only in the log.
 		return err
 	}
-	needed = max(needed, entity.OldestProtocol)
+	needed = max(needed, protocol.Oldest)
 	if m.Protocol < needed {
 		return fault.New(fault.Conflict, "node %s supports protocol version %d, but the cluster requires version %d; upgrade the node", m.ID, m.Protocol, needed)
 	}

@@ -15,8 +15,6 @@ func (n *Node) scheduleMarkers(ctx context.Context) {
 	tick := time.NewTicker(n.cfg.MarkerInterval)
 	defer tick.Stop()
 	var flushed uint64 // version of the management application's data at the last flush to disk
-	protocol := n.Protocol()
-	protocolSince := time.Now()
 	for {
 		select {
 		case <-ctx.Done():
@@ -38,20 +36,15 @@ func (n *Node) scheduleMarkers(ctx context.Context) {
 			if err := markAll(due); err != nil {
 				n.log.Warn("failed to create marker; retrying", "error", err)
 			}
-			// Other nodes propose commands of the previous protocol until they learn of the new one.
-			if current := n.Protocol(); current != protocol {
-				protocol, protocolSince = current, now
-			} else if now.Sub(protocolSince) >= n.cfg.MarkerMaxAge {
-				n.discardOldEntries(protocol)
-			}
+			n.discardOldEntries()
 		}
 	}
 }
 
 // discardOldEntries calls [replica.Replica.DiscardOldEntries] for all replicas.
-func (n *Node) discardOldEntries(protocol uint32) {
+func (n *Node) discardOldEntries() {
 	for _, r := range n.replicas.AllRunning() {
-		if err := r.DiscardOldEntries(protocol); err != nil {
+		if err := r.DiscardOldEntries(); err != nil {
 			n.log.Warn("failed to discard log entries of older protocols; retrying", "error", err)
 		}
 	}

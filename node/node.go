@@ -14,6 +14,7 @@ import (
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/metrics"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/node/internal/archiver"
 	"github.com/trellisdb/trellis/node/internal/clock"
 	"github.com/trellisdb/trellis/node/internal/datadir"
@@ -36,6 +37,7 @@ import (
 	"github.com/trellisdb/trellis/node/internal/status"
 	"github.com/trellisdb/trellis/node/internal/systables"
 	"github.com/trellisdb/trellis/node/internal/verifier"
+	"github.com/trellisdb/trellis/node/recovery"
 	"github.com/trellisdb/trellis/node/tasks"
 	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/storage"
@@ -148,11 +150,12 @@ func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
 	n.cfg.Storage.SpoolFloor = cfg.MinFreeBytes / 2
 	n.cfg.Storage.Halt = cfg.Halt
 	n.cfg.Storage.ContainCorruption = true
+	n.cfg.Storage.CheckOld = raftfsm.CheckOld
 	store, err := storage.Open(n.cfg.Storage)
 	if err != nil {
 		return nil, fmt.Errorf("open data directory: %w", err)
 	}
-	if err := raftfsm.CheckStore(store); err != nil {
+	if err := recovery.Upgrade(store, n.log); err != nil {
 		return nil, errors.Join(fmt.Errorf("open data directory: %w", err), store.Close())
 	}
 	n.store = store
@@ -214,6 +217,9 @@ func (n *Node) open(ctx context.Context) error {
 	if err := n.guard.Check(ctx); err != nil {
 		return err
 	}
+	if err := n.checkFullStop(); err != nil {
+		return err
+	}
 	return n.startReplicas(ctx)
 }
 
@@ -245,7 +251,7 @@ func (n *Node) connect(ctx context.Context) error {
 	identity := n.store.Identity()
 	self := gossip.Peer{
 		ID: n.ID(), Cluster: identity.Cluster, ClusterAddr: n.advertised.cluster, HTTPAddr: n.cfg.HTTPAddr,
-		Zone: n.cfg.Zone, Version: n.cfg.Version, Protocol: entity.Protocol,
+		Zone: n.cfg.Zone, Version: n.cfg.Version, Protocol: protocol.Newest,
 	}
 	if identity.Cluster.IsZero() && n.cfg.Expect > 1 {
 		self.Expect = uint32(n.cfg.Expect)
@@ -300,11 +306,11 @@ func (n *Node) startReplicas(ctx context.Context) error {
 	}
 	// Callers may depend on Protocol as soon as the node has started, before the supervisor first
 	// runs.
-	_, protocol, err := n.tables.Members()
+	_, used, err := n.tables.Members()
 	if err != nil {
 		return err
 	}
-	n.tables.SetProtocol(protocol)
+	n.tables.SetProtocol(used)
 	n.work.Go(func() { n.supervisor.Run(n.workCtx) })
 	n.work.Go(func() { n.manager.RunReconciler(n.workCtx) })
 	for _, r := range n.replicas.AllRunning() {
@@ -314,6 +320,9 @@ func (n *Node) startReplicas(ctx context.Context) error {
 		if err := n.waitUntil(ctx, fmt.Sprintf("partition %d has a leader", r.Partition()), func() bool { return r.IsLeader() || r.Failure() != nil }); err != nil {
 			return err
 		}
+	}
+	if system.IsLeader() && system.Standalone() {
+		return n.AwaitProtocol(ctx)
 	}
 	return nil
 }

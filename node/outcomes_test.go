@@ -6,6 +6,7 @@ import (
 
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/node/simtest"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -18,7 +19,7 @@ func TestLeaderLimitsForwardedOutcomes(t *testing.T) {
 		n := startInMemory(t)
 		cmd := create("a")
 		cmd.App, cmd.Request = newAppIn(t, n, "acme", 1), command.RequestID(entity.NewID())
-		cmd.Protocol, cmd.Budget = entity.Protocol, command.DefaultBudget
+		cmd.Protocol, cmd.Budget = protocol.Newest, command.DefaultBudget
 		proposal := rpc.Proposal{Partition: 1, Data: command.AppendCommand(nil, &cmd)}
 		// The small proposal has the request ID of a large command, so it replays a large outcome.
 		cmd.Op.(command.CreateEntities).Items[0].JSON = []byte(`{"a":"` + strings.Repeat("a", 4<<20) + `"}`)
@@ -38,7 +39,7 @@ func TestForwardedCommandsAreCharged(t *testing.T) {
 	simtest.Run(t, func(t *testing.T) {
 		n := startInMemory(t)
 		cmd := create("a")
-		cmd.App, cmd.Protocol, cmd.Budget = newAppIn(t, n, "acme", 1), entity.Protocol, command.DefaultBudget
+		cmd.App, cmd.Protocol, cmd.Budget = newAppIn(t, n, "acme", 1), protocol.Newest, command.DefaultBudget
 		for _, tt := range []struct {
 			used     int64
 			size     int

@@ -3,9 +3,11 @@ package node_test
 import (
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/node/internal/gossip"
@@ -77,14 +79,60 @@ func TestNodeDoesNotJoinAnUnsupportedVersion(t *testing.T) {
 		cfg := c.config(0, 1)
 		old, err := gossip.Start(gossip.Config{
 			Bind: cfg.GossipAddr, Secret: cfg.Secret, Sockets: cfg.Sockets, Log: cfg.Log,
-			Self: gossip.Peer{ID: "old~0a1b2c3d", Cluster: entity.NewID(), ClusterAddr: cfg.ClusterAddr, Protocol: entity.OldestProtocol - 1},
+			Self: gossip.Peer{ID: "old~0a1b2c3d", Cluster: entity.NewID(), ClusterAddr: cfg.ClusterAddr, Protocol: protocol.OldestPeer - 1},
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer old.Close(t.Context())
-		if err := c.launch(1, c.config(1, 1)); !strings.Contains(fmt.Sprint(err), "to Trellis 0.4 first") {
-			t.Errorf("got %v, want an error that names the intermediate version", err)
+		if err := c.launch(1, c.config(1, 1)); !strings.Contains(fmt.Sprint(err), "stop all nodes") {
+			t.Errorf("got %v, want an error that names the remedy", err)
 		}
+	})
+}
+
+func TestClusterOfAnOldProtocolOnlyManagesItself(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		maxProtocol := uint32(protocol.Oldest)
+		c := newCluster(t, 3, func(_ int, cfg *node.Config) { cfg.MaxProtocol = maxProtocol })
+		var starts sync.WaitGroup
+		for i := range 3 {
+			cfg := c.config(i, 3)
+			starts.Go(func() { must(t, c.launch(i, cfg)) })
+		}
+		starts.Wait()
+		waittest.Pass(time.Minute)
+		for _, n := range c.nodes {
+			_, errWrite := n.Propose(t.Context(), entity.Management, createItem(entity.Management))
+			for _, err := range []error{errWrite, n.Serving(t.Context())} {
+				if !strings.Contains(fmt.Sprint(err), "being upgraded by more than one release") {
+					t.Errorf("got %v, want the reason", err)
+				}
+			}
+			if !n.Suspended() {
+				t.Error("background work is not suspended")
+			}
+		}
+
+		// The node refuses to start beside a member of an old release.
+		cluster, id := c.nodes[0].Cluster().ID, c.nodes[0].ID()
+		c.stop(0)
+		c.stop(1)
+		c.stop(2)
+		cfg := c.config(0, 3)
+		old, err := gossip.Start(gossip.Config{
+			Bind: cfg.GossipAddr, Secret: cfg.Secret, Sockets: cfg.Sockets, Log: cfg.Log,
+			Self: gossip.Peer{ID: id, Cluster: cluster, ClusterAddr: cfg.ClusterAddr, Version: "0.4.0", Protocol: protocol.Oldest},
+		})
+		must(t, err)
+		if err := c.launch(1, c.config(1, 3)); !strings.Contains(fmt.Sprint(err), "runs Trellis 0.4.0") {
+			t.Errorf("got %v, want an error that names the old node", err)
+		}
+		must(t, old.Close(t.Context()))
+
+		maxProtocol = 0
+		c.start(3, 0, 1, 2)
+		c.write(0, c.app(0, "shop"), "after")
 	})
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/node/backup"
 	"github.com/trellisdb/trellis/node/recovery"
 	"github.com/trellisdb/trellis/raftfsm"
@@ -40,7 +41,7 @@ func archiveCommands(t *testing.T, l backup.Log, start time.Time, cmds ...comman
 	t.Helper()
 	store := storagetest.Open(t, storagetest.NewDisk())
 	entry := func(i int) []*raft.Log {
-		data := commandtest.EntryAt(cmp.Or(cmds[i-1].Protocol, entity.Protocol), cmds[i-1])
+		data := commandtest.EntryAt(cmp.Or(cmds[i-1].Protocol, protocol.Newest), cmds[i-1])
 		return []*raft.Log{{Index: uint64(i), Term: 1, AppendedAt: start.Add(time.Duration(i) * 10 * time.Second), Data: data}}
 	}
 	r, err := raftfsm.OpenReplayer(store.State(), l.Partition)
@@ -54,7 +55,7 @@ func archiveCommands(t *testing.T, l backup.Log, start time.Time, cmds ...comman
 	timeline, err := l.StartTimeline(t.Context(), snapshot, 0, time.Time{}, nil)
 	must(t, errors.Join(err, snapshot.Close()))
 	for i := 2; i <= len(cmds); i++ {
-		_, err := l.Append(t.Context(), timeline.Name, &backup.Segment{Protocol: entity.Protocol, Entries: entry(i)})
+		_, err := l.Append(t.Context(), timeline.Name, &backup.Segment{Protocol: protocol.Newest, Entries: entry(i)})
 		must(t, err)
 	}
 }
@@ -187,12 +188,12 @@ func TestRestorePointIgnoresEntriesThatAreArchivedLate(t *testing.T) {
 
 func TestArchiveWithCommandsOfProtocol12(t *testing.T) {
 	t.Parallel()
-	restore := func(t *testing.T, target string, protocol uint32) error {
+	restore := func(t *testing.T, target string, version uint32) error {
 		dir, cluster, start := t.TempDir(), entity.NewID(), time.Now()
 		create := command.Command{App: entity.Management, Protocol: 12, Op: command.InitCluster{Cluster: entity.Cluster{ID: cluster, Partitions: 1}}}
 		raise := command.Command{App: entity.Management, Protocol: 12, Op: command.SetProtocol{Version: 13}}
 		write := createItem(entity.Management)
-		write.Protocol = protocol
+		write.Protocol = version
 		archiveCommands(t, backup.Log{Store: backup.Dir(dir), Cluster: cluster}, start, create, raise, write)
 		a, err := backup.OpenArchive(t.Context(), backup.Dir(dir), cluster, func(err error) { t.Error(err) })
 		must(t, err)
@@ -205,7 +206,7 @@ func TestArchiveWithCommandsOfProtocol12(t *testing.T) {
 	t.Run("writes of 0.3 are rejected", func(t *testing.T) {
 		target := filepath.Join(t.TempDir(), "data")
 		err := restore(t, target, 12)
-		if !errors.Is(err, entity.ErrOldData) || !strings.Contains(err.Error(), "backup requires Trellis 0.4") {
+		if !errors.Is(err, protocol.ErrOldData) || !strings.Contains(err.Error(), "with Trellis 0.4") {
 			t.Errorf("got %v, want an error that names the intermediate version", err)
 		}
 		if _, err := os.Stat(target); !errors.Is(err, os.ErrNotExist) {
@@ -230,7 +231,7 @@ func TestAmbiguousTimeNamesEveryPartition(t *testing.T) {
 		must(t, l.Store.Put(t.Context(), fmt.Sprintf("log-%s/%d/%s/timeline.json", a.Cluster, p, timeline.Name), text))
 		end, err := l.End(t.Context(), timeline.Name)
 		must(t, err)
-		_, err = l.Append(t.Context(), timeline.Name, &backup.Segment{Protocol: entity.Protocol, Entries: []*raft.Log{
+		_, err = l.Append(t.Context(), timeline.Name, &backup.Segment{Protocol: protocol.Newest, Entries: []*raft.Log{
 			{Index: end.Index + 1, Term: 1, Type: raft.LogNoop, AppendedAt: start},
 		}})
 		must(t, err)

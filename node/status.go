@@ -278,6 +278,9 @@ func (n *Node) Serving(context.Context) error {
 	if !n.formed.Load() {
 		return fault.New(fault.NoQuorum, "this node does not belong to a cluster yet")
 	}
+	if err := n.tables.CheckProtocol(); err != nil {
+		return err
+	}
 	if err := n.clock.Check(); err != nil {
 		return err
 	}

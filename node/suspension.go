@@ -21,6 +21,9 @@ var (
 // checkBackgroundWork returns a NoQuorum error if this node must not run tasks, archive logs or
 // deliver anything. It does not block. A caller must read the clock before the call, not afterward.
 func (n *Node) checkBackgroundWork() error {
+	if err := n.tables.CheckProtocol(); err != nil {
+		return err
+	}
 	if !n.members.IsConfirmed() {
 		return errUnconfirmedMember
 	}
@@ -33,8 +36,8 @@ func (n *Node) checkBackgroundWork() error {
 	return nil
 }
 
-// Suspended reports whether this node must not do background work, because its membership is not
-// confirmed or its clock does not agree with a majority. It does not block.
+// Suspended reports whether this node must not do background work, because the protocol is too
+// old, its membership is not confirmed or its clock disagrees with a majority. It does not block.
 func (n *Node) Suspended() bool { return n.checkBackgroundWork() != nil }
 
 // MayExpire reports whether this node may delete data because of its age. A caller must read the

@@ -97,8 +97,7 @@ func (n *Node) checkStalls() error {
 
 // A log entry counts as long-running while the time spent applying it is between minLongApply and
 // maxLongApply. Queries in other partitions pause to leave the CPU to a long-running entry, so
-// maxLongApply limits how long those queries are delayed. Only commands written by release 0.1.0,
-// which have no work limit, can take longer than maxLongApply.
+// maxLongApply limits how long those queries are delayed.
 const (
 	minLongApply = 40 * time.Millisecond
 	maxLongApply = 2 * time.Second

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/push/provider"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -218,7 +219,7 @@ func (s *stepper) resolve() (Step, error) {
 	if len(items) > 0 {
 		effect = command.QueueDeliveries{
 			Rules: notifications, Notification: s.notif.id, Number: s.notif.number, Items: items,
-			ByToken: s.host.Protocol() >= entity.PushProtocol,
+			ByToken: protocol.TokenDeliveries.In(s.host.Protocol()),
 		}
 	}
 	return s.nextStep(effect, 0), nil

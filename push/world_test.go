@@ -17,6 +17,7 @@ import (
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node/nodetest"
 	"github.com/trellisdb/trellis/node/tasks"
@@ -270,7 +271,7 @@ func (n *fakeNode) LedPartitions() []entity.Partition {
 	return nil
 }
 func (n *fakeNode) Leads(p entity.Partition) bool                               { return p == partition && n.leads.Load() }
-func (*fakeNode) Protocol() uint32                                              { return entity.Protocol }
+func (*fakeNode) Protocol() uint32                                              { return protocol.Newest }
 func (*fakeNode) Residences(entity.Partition) map[entity.AppID]entity.Residence { return nil }
 func (n *fakeNode) View(p entity.Partition) (*storage.View, error) {
 	return n.w.View(p), nil

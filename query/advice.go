@@ -297,7 +297,7 @@ func (n *indexNeeds) advise(settings *entity.Settings, underRule bool) (a Advice
 		})
 		if at < 0 {
 			a.Search = appendMissing(a.Search, name)
-		} else if settings.Building(plan.Constraints[at].Number) || settings.HasOldSearch() {
+		} else if settings.Building(plan.Constraints[at].Number) {
 			a.Building = true
 		}
 	}

@@ -292,7 +292,7 @@ func (s *Scope) Admit(row *Row) (bool, error) {
 func (s *Scope) Fingerprint() []byte { return s.fingerprint }
 
 // LegacyFingerprint returns the scope's fingerprint in release 0.3, which changed with every index
-// plan. Positions that this release issued are bound to it.
+// plan. A paused webhook can still store a position that is bound to it.
 func (s *Scope) LegacyFingerprint() []byte {
 	const generationAt = 4 // after the collection's ID
 	legacy := slices.Clone(s.fingerprint[:s.unindexedAt])

@@ -56,13 +56,12 @@ type searchIndex struct {
 	hasOtherTerms bool
 }
 
-// searchIndex returns the search index of a property, or false if it has no complete one. An old
-// index, which a node of release 0.3 can send in a snapshot or a move, may lack matches.
+// searchIndex returns the search index of a property, or false if it has no complete one.
 func (c *catalog) searchIndex(property string) (searchIndex, bool) {
 	at := slices.IndexFunc(c.settings.Plan.Constraints, func(k entity.Constraint) bool {
 		return k.Kind == entity.SearchConstraint && k.Properties[0] == property
 	})
-	if at < 0 || c.settings.HasOldSearch() || c.settings.Building(c.settings.Plan.Constraints[at].Number) {
+	if at < 0 || c.settings.Building(c.settings.Plan.Constraints[at].Number) {
 		return searchIndex{}, false
 	}
 	k := &c.settings.Plan.Constraints[at]

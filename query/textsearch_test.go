@@ -64,9 +64,9 @@ var scriptCases = []struct{ text, found, missed string }{
 	{strings.Repeat("가나다", 55) + "대한민국헌법재판소결정문", "대한민국헌법재판소결정문 가나", ""},
 }
 
-func searchPlan(allScripts bool) entity.IndexPlan {
+func searchPlan() entity.IndexPlan {
 	return entity.IndexPlan{Generation: entity.FirstPlan, All: true, Constraints: []entity.Constraint{
-		{Number: 1, Kind: entity.SearchConstraint, AllScripts: allScripts, Symbols: true, Properties: []string{"name"}},
+		{Number: 1, Kind: entity.SearchConstraint, AllScripts: true, Symbols: true, Properties: []string{"name"}},
 	}}
 }
 
@@ -74,9 +74,7 @@ func searchPlan(allScripts bool) entity.IndexPlan {
 func notesNamed(t *testing.T, plan entity.IndexPlan, names ...string) *testCollection {
 	k := newFixture(t).notesWithRule("owner = ${user}")
 	k.w.engine.cfg.MaxTime = 24 * time.Hour
-	if !plan.HasOldSearch() { // An old index stays empty, so queries must not use it.
-		k.settings.Plan.Constraints = plan.Constraints
-	}
+	k.settings.Plan.Constraints = plan.Constraints
 	k.w.commit(func(b *storage.Batch) {
 		k.putSettings(b)
 		for i, name := range names {
@@ -104,18 +102,16 @@ func TestSearchInEveryScript(t *testing.T) {
 	for _, c := range scriptCases {
 		texts = append(texts, c.text)
 	}
-	scanned, indexed, old := notesNamed(t, entity.IndexPlan{}, texts...), notesNamed(t, searchPlan(true), texts...), notesNamed(t, searchPlan(false), texts...)
+	scanned, indexed := notesNamed(t, entity.IndexPlan{}, texts...), notesNamed(t, searchPlan(), texts...)
 	for _, c := range scriptCases {
 		check := func(input string, want bool) {
 			names := scanned.searchNames(Unrestricted, input)
 			if slices.Contains(names, c.text) != want {
 				t.Errorf("%q finds %q: got %t, want %t", input, c.text, !want, want)
 			}
-			for i, k := range []*testCollection{indexed, old} {
-				for _, viewer := range []Viewer{Unrestricted, searchOwner} {
-					if got := k.searchNames(viewer, input); !slices.Equal(got, names) {
-						t.Errorf("%q with index %d for %v: got %q, want %q", input, i, viewer, got, names)
-					}
+			for _, viewer := range []Viewer{Unrestricted, searchOwner} {
+				if got := indexed.searchNames(viewer, input); !slices.Equal(got, names) {
+					t.Errorf("%q with the index for %v: got %q, want %q", input, viewer, got, names)
 				}
 			}
 		}
@@ -133,7 +129,7 @@ func TestSearchInEveryScript(t *testing.T) {
 
 func TestExactSpellingsRankFirst(t *testing.T) {
 	for _, names := range [][]string{{"c", "c++"}, {"well", "we'll"}, {"wi-fi", "wifi"}, {"ビル", "ビール"}, {"한", "한국어", "하나"}, {"كتاب", "الكتاب"}, {"الكتاب", "كتاب"}, {"ขาว", "ข้าว"}} {
-		if got := notesNamed(t, searchPlan(true), names...).searchNames(Unrestricted, names[0]); !slices.Equal(got, names) {
+		if got := notesNamed(t, searchPlan(), names...).searchNames(Unrestricted, names[0]); !slices.Equal(got, names) {
 			t.Errorf("got %q, want %q", got, names)
 		}
 	}
@@ -148,10 +144,10 @@ func TestIndexAgreesWithScanAboutSymbols(t *testing.T) {
 			texts[i] += string(letters[random.IntN(len(letters))])
 		}
 	}
-	oldPlan := searchPlan(true)
+	oldPlan := searchPlan()
 	oldPlan.Constraints[0].Symbols = false
-	scanned, indexed := notesNamed(t, entity.IndexPlan{}, texts...), notesNamed(t, searchPlan(true), texts...)
-	old, rebuilding := notesNamed(t, oldPlan, texts...), notesNamed(t, searchPlan(true), texts...)
+	scanned, indexed := notesNamed(t, entity.IndexPlan{}, texts...), notesNamed(t, searchPlan(), texts...)
+	old, rebuilding := notesNamed(t, oldPlan, texts...), notesNamed(t, searchPlan(), texts...)
 	oldPlan.Generation++
 	rebuilding.settings.Older = []entity.IndexPlan{oldPlan}
 	rebuilding.w.commit(rebuilding.putSettings)
@@ -178,7 +174,7 @@ func TestIndexFindsRunsAcrossSpaces(t *testing.T) {
 			texts[i] += string(letters[random.IntN(len(letters))])
 		}
 	}
-	scanned, indexed := notesNamed(t, entity.IndexPlan{}, texts...), notesNamed(t, searchPlan(true), texts...)
+	scanned, indexed := notesNamed(t, entity.IndexPlan{}, texts...), notesNamed(t, searchPlan(), texts...)
 	for _, text := range texts {
 		input := strings.ReplaceAll(text, " ", "")
 		if got, want := indexed.searchNames(Unrestricted, input), scanned.searchNames(Unrestricted, input); !slices.Equal(got, want) {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/corpus"
 	"github.com/trellisdb/trellis/raftfsm/internal/write"
@@ -222,7 +223,7 @@ func withCurrentProtocol(entries []corpus.Entry) (converted []corpus.Entry) {
 		}
 		for i := range cmds {
 			if cmds[i].Protocol != 0 {
-				cmds[i].Protocol = entity.Protocol
+				cmds[i].Protocol = protocol.Newest
 			}
 		}
 		converted = append(converted, corpus.Entry{Index: entry.Index, Data: command.AppendEntry(nil, cmds)})

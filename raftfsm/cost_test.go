@@ -14,13 +14,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/internal/testutil/testscale"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/command/commandtest"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/raftfsm/internal/write"
-	"github.com/trellisdb/trellis/storage/entity"
 )
 
 var (
@@ -87,7 +87,7 @@ func measureCommand(f *fixture, w workload, cmd command.Command) cost {
 	t := f.t
 	c := cost{workload: w, policies: map[string]bool{}}
 	f.machine.tx.Writer.OnWrite = func(p write.Policy) { c.policies[p.Name] = true }
-	for op := range command.All(commandtest.At(entity.Protocol, cmd).Op) {
+	for op := range command.All(commandtest.At(protocol.Newest, cmd).Op) {
 		c.kinds = append(c.kinds, command.KindOf(op))
 	}
 	keysBefore := f.machine.tx.Batch.Writes()

@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"testing"
 
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -33,13 +34,13 @@ func inProtocol(protocol uint32, session [32]byte, op command.Op) command.Comman
 // deviceLinkExamples buries a session's link under more links than a revocation examines.
 func deviceLinkExamples(r *rejectionTest) {
 	r.check(linkSetup()...)
-	r.checkCommand(inProtocol(entity.Protocol, linkSession, linkOf(2)))
+	r.checkCommand(inProtocol(protocol.Newest, linkSession, linkOf(2)))
 	for _, f := range []*fixture{r.control, r.subject} {
 		for id := 3; id < 260; id++ {
 			f.must(newOne("devices", id, `{}`))
 			f.must(linkOf(id))
 		}
-		f.apply(inProtocol(entity.Protocol, [32]byte{}, command.RevokeToken{Hash: linkSession}))
+		f.apply(inProtocol(protocol.Newest, [32]byte{}, command.RevokeToken{Hash: linkSession}))
 	}
 	r.check(command.DropEndedLinks{Links: entity.DeviceLinks{User: linkUser, Before: 2}})
 	r.check(command.ImportEdges{WithSessions: true, Edges: []command.ImportEdge{

@@ -11,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/hashicorp/raft"
 
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/internal/testutil/testscale"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/raftfsm/account"
@@ -72,7 +73,7 @@ func (r *rejectionTest) check(ops ...command.Op) {
 	r.t.Helper()
 	for _, op := range ops {
 		r.covered[reflect.TypeOf(op)] = true
-		r.checkCommand(command.Command{App: r.app, By: r.by, Time: 1000, Protocol: entity.Protocol, Budget: command.DefaultBudget, Op: op})
+		r.checkCommand(command.Command{App: r.app, By: r.by, Time: 1000, Protocol: protocol.Newest, Budget: command.DefaultBudget, Op: op})
 	}
 }
 
@@ -150,7 +151,7 @@ func registryExamples(r *rejectionTest) {
 		command.SetMemberState{ID: node, State: entity.Draining},
 		command.SetMemberDown{ID: node, Since: 7},
 		command.SetPlacements{Placements: []entity.Placement{{Partition: 3, Version: 1, Next: 2, Replicas: []entity.Replica{{Node: node, Number: 1, Voter: true}}}}},
-		command.SetProtocol{Version: entity.Protocol},
+		command.SetProtocol{Version: protocol.Newest},
 		command.SetReplication{Replicas: 5},
 		command.AddPartitions{Placements: []entity.Placement{{Partition: 9, Version: 1, Next: 2, Replicas: []entity.Replica{{Node: node, Number: 1, Voter: true}}}}},
 		command.OpenPartitions{Partitions: []entity.Partition{9}},
@@ -218,7 +219,7 @@ func entityExamples(r *rejectionTest) {
 		command.RecordNoOp{},
 	)
 	// A deletion that has used its whole budget leaves the entity's edges for DropEdges.
-	r.checkCommand(command.Command{App: r.app, Protocol: entity.Protocol, Budget: command.MinBudget, Op: command.DeleteEntity{Collection: "items", Target: one.Target}})
+	r.checkCommand(command.Command{App: r.app, Protocol: protocol.Newest, Budget: command.MinBudget, Op: command.DeleteEntity{Collection: "items", Target: one.Target}})
 	r.check(
 		command.DropEdges{Ends: []entity.End{{Collection: 1, Seq: 1}}, Limit: 10},
 		command.SetQuota{Bytes: new(int64(1 << 20))},
@@ -387,7 +388,7 @@ func TestLaterIndexSettingsDoNotLiftWorkLimit(t *testing.T) {
 	const budget = 5 * work.Millisecond
 	f := newFixture(t, 3, 4)
 	apply := func(budget work.Units, op command.Op) command.Outcome {
-		return f.applyEntry(command.Command{App: 16, Time: 1000, Protocol: entity.Protocol, Budget: budget, Op: op})[0]
+		return f.applyEntry(command.Command{App: 16, Time: 1000, Protocol: protocol.Newest, Budget: budget, Op: op})[0]
 	}
 	prefix := strings.Repeat("p", 400)
 	members := generate(5000, func(i int) string { return fmt.Sprintf(`"m%d":0`, i) })

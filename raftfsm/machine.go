@@ -77,9 +77,6 @@ type ChangeScope struct {
 // ApplyBatch, Snapshot and Restore concurrently. Applied, WaitApplied and Version are safe to call
 // from any goroutine at any time.
 type Machine struct {
-	// applying is held while the state changes, so that a [BuildGuard] sees it only between batches.
-	applying sync.Mutex
-
 	cfg    Config
 	log    *slog.Logger
 	tx     *data.Tx
@@ -219,8 +216,6 @@ func (m *Machine) Apply(entry *raft.Log) any { return m.ApplyBatch([]*raft.Log{e
 // Every replica applies the same commands to the same state. An outcome must not depend on anything
 // else, such as a clock, random numbers, map iteration order or node configuration.
 func (m *Machine) ApplyBatch(entries []*raft.Log) []any {
-	m.applying.Lock()
-	defer m.applying.Unlock()
 	responses := make([]any, len(entries))
 	if m.halted {
 		return responses

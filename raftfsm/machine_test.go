@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/command/commandtest"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -56,17 +57,17 @@ func TestUnknownEntryHalts(t *testing.T) {
 // this binary advertises.
 func TestNewerProtocolHalts(t *testing.T) {
 	f := newFixture(t, entity.System, 0)
-	later := command.Command{App: entity.Management, Op: command.SetProtocol{Version: entity.Protocol + 1}}
+	later := command.Command{App: entity.Management, Op: command.SetProtocol{Version: protocol.Newest + 1}}
 	if r := f.machine.Apply(entryOf(1, later)); r != nil || !fault.Is(f.halted, fault.Conflict) {
 		t.Errorf("returned %v, halted with %v", r, f.halted)
 	}
 	f = newFixture(t, entity.System, 0)
-	if r := f.machine.Apply(&raft.Log{Index: 1, Data: commandtest.EntryAt(entity.Protocol+1, command.Command{Op: command.TermStart{}})}); r != nil || f.halted == nil {
+	if r := f.machine.Apply(&raft.Log{Index: 1, Data: commandtest.EntryAt(protocol.Newest+1, command.Command{Op: command.TermStart{}})}); r != nil || f.halted == nil {
 		t.Errorf("command of a newer protocol: returned %v, halted with %v", r, f.halted)
 	}
 	for kind := command.Kind(1); kind < 255; kind++ {
-		if needs := kind.Protocol(); needs > entity.Protocol {
-			t.Errorf("commands of kind %d need protocol %d: raise entity.Protocol", kind, needs)
+		if needs := kind.Protocol(); needs > protocol.Newest {
+			t.Errorf("commands of kind %d need protocol %d: raise protocol.Newest", kind, needs)
 		}
 	}
 }

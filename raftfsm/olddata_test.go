@@ -9,11 +9,13 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/internal/testutil/goldentest"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/raftlog"
+	"github.com/trellisdb/trellis/raftfsm/verify"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/storagetest"
 )
 
@@ -32,7 +34,7 @@ func TestOldCommandHalts(t *testing.T) {
 			f := newFixture(t, testPartition, 0)
 			before := f.dump()
 			f.machine.Apply(entryAt(protocol, 1, 16, op))
-			if !errors.Is(f.halted, entity.ErrOldData) || !maps.Equal(before, f.dump()) {
+			if !errors.Is(f.halted, protocol.ErrOldData) || !maps.Equal(before, f.dump()) {
 				t.Errorf("%T of protocol %d: halted with %v, want a halt without an effect", op, protocol, f.halted)
 			}
 		}
@@ -80,64 +82,68 @@ func TestStoreWithUnappliedOldCommandIsRejected(t *testing.T) {
 		entryAt(12, 2, entity.Management, command.SetProtocol{Version: 13}),
 		entryAt(12, 3, 16, newItem(1, `{}`)),
 	} {
-		err := errors.Join(CheckStore(store), log.StoreLog(entry))
-		if err != nil {
+		_, err := CheckStore(store)
+		if err := errors.Join(err, log.StoreLog(entry)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := CheckStore(store); !errors.Is(err, entity.ErrOldData) || !strings.Contains(err.Error(), "log entry 3") || !strings.Contains(err.Error(), "Trellis 0.4") {
+	if _, err := CheckStore(store); !errors.Is(err, protocol.ErrOldData) || !strings.Contains(err.Error(), "Trellis 0.4") {
 		t.Errorf("got %v, want an error for the old command", err)
 	}
 
 	b := store.State().NewBatch(testPartition)
 	b.SetApplied(3)
-	if err := errors.Join(b.Commit(), b.Close(), CheckStore(store)); err != nil {
+	if err := errors.Join(b.Commit(), b.Close()); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := CheckStore(store); err != nil {
 		t.Errorf("after the command was applied: %v", err)
 	}
 }
 
-// TestOldSearchIndexIsDetected covers the check at startup, and an index that arrives later.
-func TestOldSearchIndexIsDetected(t *testing.T) {
-	upgrade := command.Reindex{Collection: "items"}
-	deletion := command.DeleteEntity{Collection: "items", Target: command.Target{ID: idOf(1)}}
-	for name, test := range map[string]struct {
-		op         command.Op
-		rebuilding bool // whether only an older plan has the old index
-	}{
-		"create":                  {op: newItem(2, `{"a":"tea"}`)},
-		"update":                  {op: patchItem(1, `{"n":1}`)},
-		"delete":                  {op: deletion},
-		"upgrade":                 {op: upgrade},
-		"delete during a reindex": {deletion, true},
-		"reindex":                 {command.ReindexStep{Collection: "items", Seqs: []entity.Seq{1}}, true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			f := newFixture(t, testPartition, 0)
-			f.setSearch("a")
-			f.do(newItem(1, `{"a":"tea"}`), "")
-			if test.rebuilding {
-				f.setSearch("a", "b")
+func TestOldSearchIndexIsRebuilt(t *testing.T) {
+	for _, isRebuilding := range []bool{false, true} { // Release 0.3 leaves the old index in an older plan.
+		f := newFixture(t, testPartition, 0)
+		f.setSearch("a")
+		f.do(newItem(1, `{"a":"tea"}`), "")
+		f.do(newItem(2, `{"a":"coffee"}`), "")
+		if isRebuilding {
+			f.setSearch("a", "b")
+		}
+		f.editSettings("items", func(s *entity.Settings) {
+			plan := &s.Plan
+			if isRebuilding {
+				plan = &s.Older[0]
 			}
-			before := f.settings("items")
-			f.do(upgrade, "")
-			if err := CheckSearchIndexes(f.state, testPartition); err != nil || f.settings("items").Job != before.Job {
-				t.Fatalf("current index was rejected or rebuilt: %v", err)
-			}
-
-			f.editSettings("items", func(s *entity.Settings) {
-				plan := &s.Plan
-				if test.rebuilding {
-					plan = &s.Older[0]
-				}
-				plan.Constraints[0].AllScripts = false
-			})
-			if err := CheckSearchIndexes(f.state, testPartition); !errors.Is(err, index.ErrOldSearch) || !strings.Contains(err.Error(), `collection "items"`) {
-				t.Errorf("got %v, want an error that names the collection", err)
-			}
-			f.machine.Apply(entryOf(f.index+1, command.Command{App: 16, Op: test.op}))
-			if !errors.Is(f.halted, index.ErrOldSearch) {
-				t.Errorf("halted with %v, want an error for the old index", f.halted)
-			}
+			plan.Constraints[0].AllScripts = false
 		})
+		if err := errors.Join(DropOldSearch(f.state, testPartition), DropOldSearch(f.state, testPartition)); err != nil {
+			t.Fatal(err)
+		}
+		f.editSettings("items", func(*entity.Settings) {}) // This discards the cached settings.
+		wantTerms := func(step string, want int) {
+			t.Helper()
+			terms := 0
+			for key := range f.dump() {
+				if keys.KindOf([]byte(key)) == keys.KindSearch {
+					terms++
+				}
+			}
+			view := f.state.View(testPartition)
+			report, err := verify.Partition(t.Context(), view)
+			if err := errors.Join(err, view.Close()); err != nil || report.Found > 0 || terms != want {
+				t.Errorf("%s: got %d terms, want %d; verification: %v %v", step, terms, want, err, report.Problems)
+			}
+		}
+		f.do(patchItem(1, `{"a":"green tea"}`), "")
+		f.do(command.DeleteEntity{Collection: "items", Target: command.Target{ID: idOf(2)}}, "")
+		wantTerms("without the index", 0)
+
+		f.do(command.Reindex{Collection: "items", Task: idOf(2000)}, "")
+		f.do(command.ReindexStep{Collection: "items", Seqs: []entity.Seq{1}}, "")
+		wantTerms("after the reindex", 2)
+		if s := f.settings("items"); s.LacksSearch() || s.Plan.LacksSymbols() || len(s.Older) > 0 {
+			t.Errorf("settings after the reindex: %+v", s)
+		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -29,7 +30,7 @@ func TestBulkUpdateSkipsDeniedEntities(t *testing.T) {
 
 // applyAsIs applies a command without replacing its superseded operations.
 func (f *fixture) applyAsIs(cmd command.Command) command.Outcome {
-	cmd.App, cmd.Protocol, cmd.Budget = 16, entity.Protocol, command.DefaultBudget
+	cmd.App, cmd.Protocol, cmd.Budget = 16, protocol.Newest, command.DefaultBudget
 	f.index++
 	return f.machine.Apply(&raft.Log{Index: f.index, Data: command.AppendEntry(nil, []command.Command{cmd})}).([]command.Outcome)[0]
 }

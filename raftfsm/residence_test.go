@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -50,7 +51,7 @@ func TestMoveIsIndependentOfBatchBoundaries(t *testing.T) {
 			n := 10 + 2*len(entries)
 			var cmds []command.Command
 			for _, op := range []command.Op{newItem(n, `{"c":1}`), op, newItem(n+1, `{"d":1}`)} {
-				cmds = append(cmds, command.Command{App: app, Protocol: entity.Protocol, Budget: command.DefaultBudget, Op: op})
+				cmds = append(cmds, command.Command{App: app, Protocol: protocol.Newest, Budget: command.DefaultBudget, Op: op})
 			}
 			entries = append(entries, entryOf(uint64(len(entries)+1), cmds...))
 		}

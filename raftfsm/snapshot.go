@@ -54,8 +54,6 @@ func (s marker) Release() {}
 // partition's state with its contents, and discards all cached data.
 func (m *Machine) Restore(stream io.ReadCloser) (err error) {
 	defer func() { err = errors.Join(err, stream.Close()) }()
-	m.applying.Lock()
-	defer m.applying.Unlock()
 	if m.halted {
 		return errors.New("state machine is halted")
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/internal/testutil/testscale"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -67,7 +68,7 @@ func TestUploadsOfAClientAreBounded(t *testing.T) {
 	f := newUpgradedUsageFixture(t)
 	cheap := func(op command.Op) {
 		t.Helper()
-		out := f.apply(command.Command{App: 16, Protocol: entity.Protocol, Budget: command.DefaultBudget, Op: op})[0]
+		out := f.apply(command.Command{App: 16, Protocol: protocol.Newest, Budget: command.DefaultBudget, Op: op})[0]
 		if out.Fault != nil || out.Work > command.ThrottledWork(command.DefaultBudget) {
 			t.Fatalf("%T: got %v and %d work units", op, out.Fault, out.Work)
 		}
@@ -136,7 +137,7 @@ func TestForgettingRemovedUploadsFitsTheBudget(t *testing.T) {
 		f.ok(command.DeleteUpload{ID: idOf(n)})
 		f.ok(command.StepTask{ID: entity.CleanUploadTask(idOf(n).String()), Finish: true})
 	}
-	out := f.apply(command.Command{App: 16, Protocol: entity.Protocol, Budget: command.DefaultBudget, Op: newUpload(5000, 1)})[0]
+	out := f.apply(command.Command{App: 16, Protocol: protocol.Newest, Budget: command.DefaultBudget, Op: newUpload(5000, 1)})[0]
 	if out.Fault != nil || out.Work > command.ThrottledWork(command.DefaultBudget) {
 		t.Errorf("got %v and %d work units", out.Fault, out.Work)
 	}

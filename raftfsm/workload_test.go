@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/command/commandtest"
@@ -244,7 +245,7 @@ func (s *stage) setUp(ops ...command.Op) {
 	admin := *s
 	admin.admin = true
 	for _, op := range ops {
-		change, isChange := commandtest.At(entity.Protocol, admin.command(op)).Op.(command.Configure)
+		change, isChange := commandtest.At(protocol.Newest, admin.command(op)).Op.(command.Configure)
 		if isChange && s.configure != nil {
 			s.configure(change)
 			continue

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -35,6 +36,14 @@ func AppendIdentity(dst []byte, id Identity) []byte {
 	return fmt.Appendf(dst, "sha256 %s\n", hex.EncodeToString(sum[:]))
 }
 
+// formatRemedy returns the remedy for a data directory with another format version.
+func formatRemedy(version string) string {
+	if len(version) > len(identityVersion) || version > identityVersion {
+		return "upgrade this node"
+	}
+	return protocol.ExportRemedy
+}
+
 // DecodeIdentity parses a file written by [AppendIdentity]. It returns a Conflict error with
 // migration instructions if the directory has a different format version, and a Corrupt error if b
 // is malformed.
@@ -42,8 +51,8 @@ func DecodeIdentity(b []byte) (Identity, error) {
 	var id Identity
 	lines := strings.Split(string(b), "\n")
 	if strings.HasPrefix(lines[0], identityPrefix) && lines[0] != identityVersion {
-		return id, fault.New(fault.Conflict, "data directory has format %q, but this version of Trellis requires %q; "+
-			"migrate the data by running \"trellis export\" with the version that wrote it", lines[0], identityVersion)
+		return id, fault.New(fault.Conflict, "data directory has format %q, but this version of Trellis requires %q; %s",
+			lines[0], identityVersion, formatRemedy(lines[0]))
 	}
 	hasFields := len(lines) == 5 && strings.HasPrefix(lines[1], "node ") && strings.HasPrefix(lines[2], "cluster ")
 	if lines[0] != identityVersion || !hasFields {

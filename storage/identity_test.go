@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/storagetest"
@@ -111,13 +112,13 @@ func TestOpenRejectsOtherFormatVersion(t *testing.T) {
 // whose protocol is too new or too old.
 func TestOpenRejectsUnsupportedProtocol(t *testing.T) {
 	for unsupported, want := range map[uint64]string{
-		entity.Protocol + 1: "upgrade this node",
+		protocol.Newest + 1: "upgrade this node",
 		12:                  "to Trellis 0.4 first",
 		11:                  "to Trellis 0.3 and then to 0.4 first",
 		10:                  "to Trellis 0.2, then to 0.3 and then to 0.4 first",
 	} {
 		disk := storagetest.NewDisk()
-		for _, used := range []uint64{entity.OldestProtocol, entity.Protocol, unsupported} {
+		for _, used := range []uint64{protocol.Oldest, protocol.Newest, unsupported} {
 			store := storagetest.Open(t, disk)
 			b := store.State().NewBatch(entity.System)
 			b.Set(tables.Protocol.Key(entity.System), binary.AppendUvarint(nil, used))

@@ -24,26 +24,50 @@ type SimulatedCluster struct {
 // edit function must set the cluster secret.
 func StartSimulatedCluster(t *testing.T, size int, edit func(*server.Config)) *SimulatedCluster {
 	t.Helper()
-	c := &SimulatedCluster{network: simtest.NewNetwork(time.Millisecond)}
+	var disks []storage.Config
 	for range size {
 		cfg := config(t.TempDir(), nil)
 		useMemory(&cfg)
-		c.disks, c.Nodes = append(c.disks, cfg.Node.Storage), append(c.Nodes, &World{T: t, Log: new(LogBuffer)})
+		disks = append(disks, cfg.Node.Storage)
 	}
-	each := func(f func(i int) error) {
-		errs := make([]error, size)
-		var wg sync.WaitGroup
-		for i := range size {
-			wg.Go(func() { errs[i] = f(i) })
-		}
-		wg.Wait()
-		if err := errors.Join(errs...); err != nil {
-			t.Fatal(err)
-		}
-	}
-	Cleanup(t, func() { each(func(i int) error { return c.Nodes[i].Close() }) })
-	each(func(i int) error { return c.Start(i, edit) })
+	c := newSimulatedCluster(t, disks)
+	c.StartFirst(size, edit)
 	return c
+}
+
+// NewSimulatedCluster returns a cluster of existing data directories, whose nodes are not started.
+func NewSimulatedCluster(t *testing.T, dirs ...string) *SimulatedCluster {
+	var disks []storage.Config
+	for _, dir := range dirs {
+		disks = append(disks, config(dir, nil).Node.Storage)
+	}
+	return newSimulatedCluster(t, disks)
+}
+
+func newSimulatedCluster(t *testing.T, disks []storage.Config) *SimulatedCluster {
+	c := &SimulatedCluster{network: simtest.NewNetwork(time.Millisecond), disks: disks}
+	for range disks {
+		c.Nodes = append(c.Nodes, &World{T: t, Server: &Server{}, Log: new(LogBuffer)})
+	}
+	Cleanup(t, func() { c.forFirst(len(disks), func(i int) error { return c.Nodes[i].Close() }) })
+	return c
+}
+
+// StartFirst calls [SimulatedCluster.Start] for the first count nodes at the same time.
+func (c *SimulatedCluster) StartFirst(count int, edit func(*server.Config)) {
+	c.forFirst(count, func(i int) error { return c.Start(i, edit) })
+}
+
+func (c *SimulatedCluster) forFirst(count int, f func(i int) error) {
+	errs := make([]error, count)
+	var wg sync.WaitGroup
+	for i := range count {
+		wg.Go(func() { errs[i] = f(i) })
+	}
+	wg.Wait()
+	if err := errors.Join(errs...); err != nil {
+		c.Nodes[0].T.Fatal(err)
+	}
 }
 
 // Start starts a node that has been closed, and waits until it serves requests.

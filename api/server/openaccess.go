@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/trellisdb/trellis/api/internal/base/directory"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -37,7 +37,7 @@ type openVerdict struct {
 func (s *Server) recordsOpenChoice() bool {
 	members, err := s.Node.Members()
 	return err != nil || !slices.ContainsFunc(members, func(m node.MemberStatus) bool {
-		return m.ID != s.Node.ID() && m.Protocol < directory.OpenChoiceProtocol
+		return m.ID != s.Node.ID() && !protocol.OpenChoice.In(m.Protocol)
 	})
 }
 
@@ -127,7 +127,7 @@ func (d *diagnosis) checkOpenApplications() {
 		names = append(slices.Clone(names[:maxNamedOpen]), fmt.Sprint(len(names)-maxNamedOpen, " more"))
 	}
 	effect := "get status 403"
-	if d.view.Protocol < directory.OpenChoiceProtocol {
+	if !protocol.OpenChoice.In(d.view.Protocol) {
 		effect = "will get status 403 after the last node is upgraded"
 	}
 	d.add(advice, "open by default", "no administrator has chosen the unrestricted access to "+formatList(names)+", so remote guests and users "+effect, openAccessRemedy)

@@ -218,6 +218,9 @@ func (s *Server) finishStart(ctx context.Context) error {
 		case <-ctx.Done():
 		}
 	})
+	if err := s.Node.AwaitProtocol(ctx); err != nil {
+		return err
+	}
 	if err := s.Node.AwaitClockComparison(ctx); err != nil {
 		return err
 	}

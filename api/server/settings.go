@@ -37,9 +37,6 @@ func parseSettings(values map[string]any, budget MemoryBudget) (*Config, error) 
 	c.explicit = map[string]bool{}
 	settings := setting.Of(&c)
 	for _, key := range slices.Sorted(maps.Keys(values)) {
-		if err := CheckNotRemoved(key); err != nil {
-			return nil, err
-		}
 		if settings.Lookup(key) == nil {
 			return nil, fmt.Errorf("unknown setting %q", key)
 		}

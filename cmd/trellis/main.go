@@ -21,7 +21,7 @@ import (
 	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 	"github.com/trellisdb/trellis/cmd/trellis/internal/serve"
 	"github.com/trellisdb/trellis/internal/buildinfo"
-	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/internal/protocol"
 )
 
 func main() { os.Exit(run()) }
@@ -66,7 +66,7 @@ func newRoot() *cobra.Command {
 // fullVersion returns the release version together with the source commit, the newest supported
 // protocol version and the Go version.
 func fullVersion() string {
-	return fmt.Sprintf("%s (commit %s, protocol %d, %s)", buildinfo.Version, buildinfo.Commit(), entity.Protocol, runtime.Version())
+	return fmt.Sprintf("%s (commit %s, protocol %d, %s)", buildinfo.Version, buildinfo.Commit(), protocol.Newest, runtime.Version())
 }
 
 func newVersion() *cobra.Command {

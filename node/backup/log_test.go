@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/node/backup"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/archive"
@@ -38,7 +39,7 @@ func startTimeline(t *testing.T, l backup.Log, applied uint64) backup.Timeline {
 
 func appendEntries(t *testing.T, l backup.Log, timeline string, first, last uint64) *raft.Log {
 	t.Helper()
-	s := &backup.Segment{Protocol: entity.Protocol}
+	s := &backup.Segment{Protocol: protocol.Newest}
 	for i := first; i <= last; i++ {
 		s.Entries = append(s.Entries, &raft.Log{Index: i, Term: 1, AppendedAt: time.Now()})
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -202,7 +203,7 @@ func (l Log) scan(ctx context.Context, h *history, next uint64, visit func([]*ra
 			return read.err
 		}
 		// The state machine checks each command, because an older segment may have no old commands.
-		if err := entity.CheckProtocol(max(s.Protocol, entity.OldestProtocol)); err != nil {
+		if err := protocol.Check(s.Protocol); err != nil {
 			return fmt.Errorf("segment %s: %w", l.segmentName(h.Name, r), err)
 		}
 		if index, differs := s.conflict(hashes); differs {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/internal/protocol"
 )
 
 // second returns the time that is n seconds into the test's history. Zero is the zero time.
@@ -48,7 +48,7 @@ func (f *fakeArchive) start(at int, index uint64, gapSince int) string {
 
 // segment appends one entry for each of the given times, and returns the segment's name.
 func (f *fakeArchive) segment(timeline string, first uint64, times ...int) string {
-	s := &Segment{Protocol: entity.Protocol}
+	s := &Segment{Protocol: protocol.Newest}
 	for i, at := range times {
 		s.Entries = append(s.Entries, &raft.Log{Index: first + uint64(i), AppendedAt: second(at)})
 	}
@@ -221,7 +221,7 @@ func TestOverlappingSegments(t *testing.T) {
 
 func TestSegmentOfNewerProtocolIsRejected(t *testing.T) {
 	f := newFakeArchive(t)
-	_, err := f.Append(t.Context(), f.start(10, 1, 0), &Segment{Protocol: entity.Protocol + 1, Entries: []*raft.Log{{Index: 2}}})
+	_, err := f.Append(t.Context(), f.start(10, 1, 0), &Segment{Protocol: protocol.Newest + 1, Entries: []*raft.Log{{Index: 2}}})
 	f.must(err)
 	f.want(0, "upgrade")
 }

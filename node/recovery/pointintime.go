@@ -16,6 +16,7 @@ import (
 
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/node/backup"
 	"github.com/trellisdb/trellis/node/internal/archiver"
 	"github.com/trellisdb/trellis/raftfsm"
@@ -155,9 +156,22 @@ func load(ctx context.Context, state *storage.State, plan *backup.Plan, observe 
 	})
 	done.Applied = r.Applied()
 	if err != nil {
-		return done, explainOldData(err, "0.4")
+		return done, explainOldCommand(err, state)
 	}
-	return done, checkSearchIndexes(state, done.Partition)
+	return done, raftfsm.DropOldSearch(state, done.Partition)
+}
+
+// explainOldCommand adds the remedy for an archive to an error that wraps [protocol.ErrOldData].
+// The system partition is always loaded first.
+func explainOldCommand(err error, state *storage.State) error {
+	if !errors.Is(err, protocol.ErrOldData) {
+		return err
+	}
+	view := state.View(entity.System)
+	used, _, errRead := tables.Protocol.Get(view)
+	err = fmt.Errorf(`%w; run the same "trellis restore" with %s, and start this version on the restored directory; see docs/operations/upgrade.md`,
+		err, protocol.Release(used))
+	return errors.Join(err, errRead, view.Close())
 }
 
 // Scratch is a temporary state into which single partitions are restored in order to read them. No

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/raftfsm/raftlog"
 	"github.com/trellisdb/trellis/storage"
@@ -30,25 +31,6 @@ import (
 
 // workRestore is the name that marks a data directory while a restore is in progress.
 const workRestore = "restore"
-
-// explainOldData adds the remedy for a backup to an error that wraps [entity.ErrOldData].
-// release is the newest release that can restore the backup.
-func explainOldData(err error, release string) error {
-	if !errors.Is(err, entity.ErrOldData) {
-		return err
-	}
-	return fmt.Errorf("backup requires Trellis %s; restore or export it with that release, and upgrade the restored cluster afterward: %w", release, err)
-}
-
-// oldProtocolError returns the error for a backup whose protocol is no longer supported.
-func oldProtocolError(protocol uint32) error {
-	release := "0.4"
-	if protocol < 12 {
-		release = "0.3"
-	}
-	err := fmt.Errorf("%w: backup has protocol %d, but the minimum is %d", entity.ErrOldData, protocol, entity.OldestProtocol)
-	return explainOldData(err, release)
-}
 
 // Config specifies the data directory and version of the restored node.
 type Config struct {
@@ -102,12 +84,7 @@ func restoreSection(ctx context.Context, state *storage.State, p entity.Partitio
 	if err := state.Restore(ctx, p, section); err != nil {
 		return err
 	}
-	return checkSearchIndexes(state, p)
-}
-
-// checkSearchIndexes is like [raftfsm.CheckSearchIndexes], but returns the remedy for a backup.
-func checkSearchIndexes(state *storage.State, p entity.Partition) error {
-	return explainOldData(raftfsm.CheckSearchIndexes(state, p), "0.3")
+	return raftfsm.DropOldSearch(state, p)
 }
 
 // restorer is a restore in progress.
@@ -233,9 +210,9 @@ func validateBackup(store *storage.Store, m archive.Manifest) error {
 func validateSystem(store *storage.Store, id string) (entity.Partition, error) {
 	view := store.State().View(entity.System)
 	cluster, found, err := tables.Cluster.Get(view)
-	var protocol uint32
+	var used uint32
 	if err == nil {
-		protocol, _, err = tables.Protocol.Get(view)
+		used, _, err = tables.Protocol.Get(view)
 	}
 	count := entity.Partition(cluster.Partitions)
 	if err := errors.Join(err, view.Close()); err != nil {
@@ -244,16 +221,13 @@ func validateSystem(store *storage.Store, id string) (entity.Partition, error) {
 	if !found || cluster.ID.String() != id {
 		return count, fault.New(fault.Corrupt, "backup manifest and system partition belong to different clusters")
 	}
-	if protocol != 0 && protocol < entity.OldestProtocol {
-		return count, oldProtocolError(protocol)
-	}
-	return count, entity.CheckProtocol(protocol)
+	return count, protocol.Check(used)
 }
 
 // localMember returns this node's record for the member table. The node adds its addresses when it
 // starts.
 func localMember(cfg *Config, store *storage.Store) entity.Member {
 	return entity.Member{
-		ID: store.Identity().NodeID, State: entity.Active, Version: cfg.Version, Protocol: entity.Protocol, Joined: time.Now().UnixMilli(),
+		ID: store.Identity().NodeID, State: entity.Active, Version: cfg.Version, Protocol: protocol.Newest, Joined: time.Now().UnixMilli(),
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -66,7 +67,7 @@ func ReadShare(store *storage.Store, dir string) (*ShareRecord, error) {
 // WriteTopology durably makes members, which are ordered by share, the members of a paused cluster.
 // It places the application partitions only if every share has a member. Raft must be stopped.
 func (s *ShareRecord) WriteTopology(state *storage.State, cluster entity.ID, members []entity.Member) error {
-	home := raftfsm.Topology{Cluster: cluster, Members: members, Paused: true, Protocol: entity.Protocol, Partitions: uint32(s.Partitions)}
+	home := raftfsm.Topology{Cluster: cluster, Members: members, Paused: true, Protocol: protocol.Newest, Partitions: uint32(s.Partitions)}
 	for p := range s.Partitions + 1 {
 		if p == entity.System || len(members) == int(s.Count) {
 			home.Placements = append(home.Placements, entity.Placement{

@@ -14,7 +14,7 @@ func runsWhilePaused(kind string) bool {
 	case entity.TaskExpireTokens, entity.TaskExpireResponses, entity.TaskExpireJobs, entity.TaskExpireUploads, entity.TaskTrimJournals,
 		entity.TaskReseal, entity.TaskDropEdges, entity.TaskReindex, entity.TaskClear, entity.TaskFanOut,
 		entity.TaskFollow, entity.TaskCascade, entity.TaskDropCollection, entity.TaskCountUsage, entity.TaskUpgradeSearch, entity.TaskUpgradeRules,
-		entity.TaskUnlinkDevices, entity.TaskDropEndedLinks, entity.TaskDeploy, entity.TaskImport, entity.TaskExport, entity.TaskImportFile, entity.TaskExportFile:
+		entity.TaskUnlinkDevices, entity.TaskDropEndedLinks, entity.TaskDeploy, entity.TaskFailStoreJobs, entity.TaskImportFile, entity.TaskExportFile:
 		return true
 	// These kinds write only under the cluster's own ID. While the cluster is paused, DropBlob
 	// always writes a tombstone instead of deleting an object.

@@ -494,7 +494,7 @@ func (r *Runner) start(l *partitionState, q queuedTask, work func() bool) {
 // tasks that a wrong clock has delayed. It reports whether it succeeded.
 func (r *Runner) ensurePeriodicTasks(l *partitionState, now time.Time, protocol uint32) bool {
 	for _, k := range r.kinds {
-		if !k.isPeriodicIn(l.partition) || k.Protocol > protocol {
+		if !k.isPeriodicIn(l.partition) || !k.Needs.In(protocol) {
 			continue
 		}
 		known, err := r.hasTask(l.partition, PeriodicTaskID(k.Name))

@@ -23,10 +23,6 @@ const maxHalvings = 12
 // diskFullDelay is the delay before a step is repeated that was rejected for lack of disk space.
 const diskFullDelay = 5 * time.Second
 
-// buildLimitDelay is the delay before a step is repeated that cannot be made small enough to pass
-// [command.ErrBuildLimit].
-const buildLimitDelay = 5 * time.Second
-
 // step runs one step of a task. It returns false if the task could not be read or a proposal
 // failed, in which case the runner backs off before running more steps of the application. If the
 // handler reports that the task has no work, step sets *idle to the time at which the task should
@@ -64,7 +60,7 @@ func (r *Runner) step(ctx context.Context, l *partitionState, q queuedTask, idle
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	release := func() { r.results <- stepResult{partitionState: l, id: q.ID, releaseOnly: true} }
 	s, err := r.runHandler(limited, kind.Run, &Job{
-		Task: *t, Partition: p, Now: started, Paused: r.cfg.Paused(), Protocol: r.cfg.Protocol(),
+		Task: *t, Partition: p, Now: started, Paused: r.cfg.Paused(),
 		host: r.host, halvings: halvings, release: release,
 	})
 	cancel()
@@ -118,17 +114,6 @@ func (r *Runner) step(ctx context.Context, l *partitionState, q queuedTask, idle
 	case fault.Is(err, fault.DiskFull):
 		// Delay only this task, because other tasks of the partition may be deleting data.
 		*idle = time.Now().Add(diskFullDelay)
-		return true
-	case errors.Is(err, command.ErrBuildLimit):
-		// Retry with fewer items, because the build may be waiting for this task.
-		l.halvings.Store(t.ID, min(halvings+1, maxHalvings))
-		if halvings < maxHalvings {
-			return true
-		}
-		if t.Kind == entity.TaskCascade {
-			return r.endBuild(ctx, p, t.App)
-		}
-		*idle = time.Now().Add(buildLimitDelay)
 		return true
 	case err != nil && out.Fault == nil:
 		return r.postpone(ctx, p, "propose step", err)

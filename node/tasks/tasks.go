@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/internal/fairshare"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -48,9 +49,9 @@ type Kind struct {
 	// MaxDelay is the longest time by which the handler delays its next step. A task that is due
 	// later is rescheduled, because a wrong clock has set its due time. Zero means one hour.
 	MaxDelay time.Duration
-	// Protocol is the protocol version that introduced a periodic task. The task is not created
-	// until the cluster uses that version.
-	Protocol uint32
+	// Needs is the feature that a periodic task requires, if any. The task is not created until the
+	// cluster's protocol has it.
+	Needs protocol.Feature
 }
 
 // isPeriodicIn reports whether partition p has a periodic task of this kind.
@@ -68,8 +69,7 @@ type Job struct {
 	Task      entity.Task
 	Partition entity.Partition
 	Now       time.Time
-	Paused    bool   // whether the cluster is paused; see [Config.Paused]
-	Protocol  uint32 // protocol version of the cluster
+	Paused    bool // whether the cluster is paused; see [Config.Paused]
 	host      Host
 	release   func()
 	halvings  int // number of times that the batch size has been halved; see BatchSize
@@ -196,7 +196,7 @@ func DefaultConfig() Config {
 		LowMemory:   func() bool { return false },
 		Paused:      func() bool { return false },
 		ClockJump:   func() time.Time { return time.Time{} },
-		Protocol:    func() uint32 { return entity.Protocol },
+		Protocol:    func() uint32 { return protocol.Newest },
 	}
 }
 
@@ -229,8 +229,9 @@ func (c *Config) validate() error {
 func Kinds(files *Files) []Kind {
 	kinds := []Kind{
 		PurgeApplication(files), PurgeOrganization(), ExpireTokens(), ExpireResponses(), ExpireJobs(), DropEdges(), UnlinkDevices(), DropEndedLinks(), Reindex(), ClearCollection(), DropBlob(files), FanOut(), Follow(),
-		DropCollection(), Cascade(), MoveFiles(files), ExpireUploads(), CleanUpload(files), CountUsage(), UpgradeRules(), Removed(entity.TaskUpgradeSearch),
+		DropCollection(), Cascade(), MoveFiles(files), ExpireUploads(), CleanUpload(files),
 	}
+	kinds = append(kinds, conversions()...)
 	if files != nil {
 		kinds = append(kinds, ExpireObjects(files))
 	}

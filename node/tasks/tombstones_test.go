@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -191,17 +192,17 @@ func TestPausedClusterDeletesNoObjects(t *testing.T) {
 
 func TestPeriodicTaskWaitsForItsProtocol(t *testing.T) {
 	withFiles(t, func(t *testing.T, f *filesFixture) {
-		var protocol atomic.Uint32
-		protocol.Store(entity.Protocol)
+		var used atomic.Uint32
+		used.Store(protocol.Newest)
 		kind := ExpireObjects(NewFiles(f.cfg))
-		kind.Protocol = entity.Protocol + 1
-		_, f.stop = f.run(func(c *Config) { c.Poll, c.Protocol = time.Minute, protocol.Load }, kind)
+		kind.Needs = protocol.Newest + 1
+		_, f.stop = f.run(func(c *Config) { c.Poll, c.Protocol = time.Minute, used.Load }, kind)
 		waittest.Pass(time.Minute)
 		for _, want := range []bool{false, true} {
 			if _, exists := f.task(appPartition, PeriodicTaskID(entity.TaskExpireObjects)); exists != want {
-				t.Errorf("with protocol %d, the task exists: %t", protocol.Load(), exists)
+				t.Errorf("with protocol %d, the task exists: %t", used.Load(), exists)
 			}
-			protocol.Store(kind.Protocol)
+			used.Store(uint32(kind.Needs))
 			waittest.Pass(2 * time.Minute)
 		}
 	})

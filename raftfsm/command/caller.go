@@ -3,6 +3,7 @@ package command
 import (
 	"cmp"
 
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -13,7 +14,7 @@ type Caller struct {
 	SubjectToRules bool      // whether row-level rules apply to the caller
 	User           entity.ID // user ID if SubjectToRules is set; zero for a guest
 	// BypassRules exempts a caller with SubjectToRules from the four rules and the stamp, but from no
-	// other restriction of guests. It needs [entity.BypassRulesProtocol].
+	// other restriction of guests. It needs [protocol.BypassRules].
 	BypassRules bool
 }
 
@@ -91,7 +92,7 @@ func (c *codec) prefix(cmd *Command) (kind Kind) {
 		session := cmd.Session != [32]byte{} && versioned
 		source := cmd.Source != 0 && versioned
 		actor := cmd.OnBehalfOf.Kind != 0 && versioned
-		hideOrphans := cmd.HideOrphans && cmd.Protocol >= 14
+		hideOrphans := cmd.HideOrphans && protocol.HiddenOrphans.In(cmd.Protocol)
 		c.Flags(&cmd.Throttled, &versioned, &strict, &session, &source, &actor, &hideOrphans, &cmd.By.BypassRules)
 		c.Check(versioned || (!strict && !session && !source && !actor))
 		if c.Reading() {
@@ -100,10 +101,10 @@ func (c *codec) prefix(cmd *Command) (kind Kind) {
 		}
 		if versioned {
 			c.Uvarint32(&cmd.Protocol)
-			c.Check(cmd.Protocol >= firstEncodedProtocol && cmd.Protocol <= entity.Protocol)
+			c.Check(cmd.Protocol >= firstEncodedProtocol && cmd.Protocol <= protocol.Newest)
 		}
-		c.Check(!hideOrphans || cmd.Protocol >= 14)
-		c.Check(!cmd.By.BypassRules || cmd.Protocol >= entity.BypassRulesProtocol)
+		c.Check(!hideOrphans || protocol.HiddenOrphans.In(cmd.Protocol))
+		c.Check(!cmd.By.BypassRules || protocol.BypassRules.In(cmd.Protocol))
 		c.Varint((*int64)(&cmd.Budget))
 		c.Check(cmd.Budget >= MinBudget && cmd.Budget <= maxBudget)
 		if session {

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/record"
 )
@@ -94,9 +95,9 @@ func (d *Decoder) Decode(dst []Command, b []byte) ([]Command, error) {
 		cmd := &dst[len(dst)-1]
 		kind := c.command(cmd)
 		d.allocated = append(d.allocated, c.TakeAllocated())
-		if cmd.Protocol > entity.Protocol {
+		if cmd.Protocol > protocol.Newest {
 			return dst[:len(dst)-1], corrupt("log entry requires protocol %d, but this version of Trellis supports at most %d; upgrade this node",
-				cmd.Protocol, entity.Protocol)
+				cmd.Protocol, protocol.Newest)
 		}
 		if cmd.Op == nil {
 			return dst[:len(dst)-1], corrupt("log entry is truncated or contains command kind %d, which this version of Trellis does not support", kind)

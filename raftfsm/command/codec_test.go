@@ -13,6 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/internal/testutil/goldentest"
 	"github.com/trellisdb/trellis/internal/testutil/testscale"
 	"github.com/trellisdb/trellis/raftfsm/account"
@@ -356,7 +357,7 @@ func TestHeaderHasTheProtocol(t *testing.T) {
 	if err != nil || cmds[0].Protocol != 12 || !cmds[0].Throttled || cmds[1].Protocol != 0 {
 		t.Errorf("got %+v, %v; want a throttled command of protocol 12, and one without a protocol", cmds, err)
 	}
-	_, err = DecodeEntry(AppendEncoded(nil, [][]byte{encode(entity.Protocol + 1)}))
+	_, err = DecodeEntry(AppendEncoded(nil, [][]byte{encode(protocol.Newest + 1)}))
 	if err == nil || !strings.Contains(err.Error(), "upgrade this node") {
 		t.Errorf("newer protocol: got %v, want a request to upgrade", err)
 	}

@@ -9,9 +9,8 @@
 package command
 
 import (
-	"slices"
-
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -513,16 +512,24 @@ const startupProtocol = 12
 // node of release 0.4 uses protocol 12, but only to create the cluster and to manage its members
 // and placements.
 func (c *Command) IsSupported() bool {
-	if c.Protocol >= entity.OldestProtocol {
+	if c.Protocol >= protocol.Oldest {
 		return true
 	}
 	switch op := c.Op.(type) {
 	case TermStart:
 		return true
-	case InitCluster, PutMember, SetMemberState, SetMemberDown, SetPlacements, OpenPartitions:
-		return c.Protocol == startupProtocol
 	case SetProtocol:
-		return c.Protocol == startupProtocol && op.Version >= entity.OldestProtocol
+		return c.Protocol == startupProtocol && op.Version >= protocol.Oldest
+	}
+	return c.Protocol == startupProtocol && c.ManagesCluster()
+}
+
+// ManagesCluster reports whether the command only creates the cluster, or changes its members, its
+// placements or its protocol. A node proposes no other command before [protocol.OldestPeer].
+func (c *Command) ManagesCluster() bool {
+	switch c.Op.(type) {
+	case InitCluster, PutMember, SetMemberState, SetMemberDown, SetPlacements, OpenPartitions, SetProtocol:
+		return true
 	}
 	return false
 }
@@ -531,49 +538,21 @@ func (c *Command) IsSupported() bool {
 // operations.
 func (c *Command) MinProtocol() (version uint32) {
 	if c.By.BypassRules {
-		version = entity.BypassRulesProtocol
+		version = uint32(protocol.BypassRules)
 	}
 	for op := range All(c.Op) {
 		version = max(version, op.kind().Protocol())
 		switch op := op.(type) {
 		case Configure:
-			version = max(version, op.minProtocol())
+			version = max(version, uint32(op.minProtocol()))
 		case CreateAPIKey:
 			if op.Key.BypassRules {
-				version = max(version, entity.BypassRulesProtocol)
+				version = max(version, uint32(protocol.BypassRules))
 			}
 		}
 	}
 	return version
 }
-
-// HasNewSyntax reports whether the command has a rule or a condition with
-// [entity.LatestRuleVersion], which a replica of protocol 13 cannot decode.
-func (c *Command) HasNewSyntax() bool {
-	for op := range All(c.Op) {
-		switch op := op.(type) {
-		case When:
-			if isNewTree(op.If) {
-				return true
-			}
-		case PutSettings:
-			if op.hasNewSyntax() {
-				return true
-			}
-		case Configure:
-			if slices.ContainsFunc(op.Collections, func(change CollectionChange) bool { return change.Settings.hasNewSyntax() }) {
-				return true
-			}
-		}
-	}
-	return false
-}
-
-func (o PutSettings) hasNewSyntax() bool {
-	return o.Rules != nil && slices.ContainsFunc(o.Rules[:], func(r entity.RowRule) bool { return isNewTree(r.Tree) })
-}
-
-func isNewTree(tree string) bool { return tree != "" && tree[0] == entity.LatestRuleVersion }
 
 // KeepsVersion reports whether the command is guaranteed not to change the application's
 // [entity.Version]. That is the case for a command that does nothing but add a token, record the

@@ -12,11 +12,6 @@ import (
 // an [entity.WritePause]. The outcome is not recorded, and the proposer retries.
 var ErrPaused = fault.Replicated(fault.Overloaded, "writes are briefly paused for a deployment or a mutation; try again")
 
-// ErrBuildLimit is the error for a command that the leader has not proposed, because the command
-// would do too much work on the copies of a build. It is never the outcome of a command.
-var ErrBuildLimit = fault.New(fault.Overloaded,
-	"the write changes too many indexed values while a deployment is building; change fewer entities and connections at a time, or retry after the deployment has finished or been canceled")
-
 // IsPaused reports whether the command was rejected with [ErrPaused].
 func (o *Outcome) IsPaused() bool {
 	return o.Fault != nil && o.Fault.Code == ErrPaused.Code && o.Fault.Message == ErrPaused.Message

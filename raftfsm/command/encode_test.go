@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/record"
 )
@@ -45,7 +46,7 @@ func TestEncodeRejectsExactlyWhatDecodeRejects(t *testing.T) {
 	for _, cmd := range samples() {
 		ops = append(ops, cmd.Op)
 	}
-	cmds := []Command{{Op: RevokeToken{}, Budget: MinBudget - 1}, {Op: RevokeToken{}, Protocol: 12}, {Op: RevokeToken{}, Protocol: entity.Protocol + 1, Budget: MinBudget}}
+	cmds := []Command{{Op: RevokeToken{}, Budget: MinBudget - 1}, {Op: RevokeToken{}, Protocol: 12}, {Op: RevokeToken{}, Protocol: protocol.Newest + 1, Budget: MinBudget}}
 	hooked := &Validated{Verdicts: []HookVerdict{{Action: HookAccept}}}
 	for _, op := range ops {
 		cmds = append(cmds, Command{Idempotent: &Idempotent{}, Op: op}, Command{Validated: &Validated{}, Op: op}, Command{Validated: hooked, Op: op})

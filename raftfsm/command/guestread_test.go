@@ -3,6 +3,7 @@ package command
 import (
 	"testing"
 
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -18,7 +19,7 @@ func TestOnlyGuestReadNeedsItsProtocol(t *testing.T) {
 		{CollectionChange{Changed: ModelGuestRead}, true},
 	} {
 		cmd := Command{Op: SubmitDeployment{Ops: []Op{Configure{Collections: []CollectionChange{c.change}}}}}
-		if got := cmd.MinProtocol(); (got == entity.GuestReadProtocol) != c.needed {
+		if got := cmd.MinProtocol(); (got == uint32(protocol.GuestRead)) != c.needed {
 			t.Errorf("%+v needs protocol %d", c.change, got)
 		}
 		decoded, err := DecodeEntry(AppendEntry(nil, []Command{{App: 16, Op: Configure{Collections: []CollectionChange{c.change}}}}))
@@ -36,8 +37,8 @@ func TestBypassingRulesNeedsItsProtocol(t *testing.T) {
 		{Op: CreateAPIKey{Key: entity.APIKey{BypassRules: true}}},
 		{By: Caller{SubjectToRules: true, BypassRules: true}, Op: DeleteEntity{Collection: "posts"}},
 	} {
-		if got := cmd.MinProtocol(); got != entity.BypassRulesProtocol {
-			t.Errorf("%+v needs protocol %d, want %d", cmd, got, entity.BypassRulesProtocol)
+		if got := cmd.MinProtocol(); got != uint32(protocol.BypassRules) {
+			t.Errorf("%+v needs protocol %d, want %d", cmd, got, uint32(protocol.BypassRules))
 		}
 	}
 }

@@ -1,6 +1,6 @@
 package command
 
-import "github.com/trellisdb/trellis/storage/entity"
+import "github.com/trellisdb/trellis/internal/protocol"
 
 // Kind identifies the type of an operation in the log.
 type Kind byte
@@ -208,9 +208,9 @@ type spec struct {
 	scope Scope
 	tier  Tier
 	role  role
-	// since is the protocol version that introduced the kind. It is omitted for the kinds that
-	// [entity.OldestProtocol] already has.
-	since uint32
+	// since is the feature that introduced the kind. It is omitted for the kinds that
+	// [protocol.Oldest] already has.
+	since protocol.Feature
 }
 
 // specs has one row for each kind.
@@ -233,11 +233,11 @@ var specs = [...]spec{
 	KindEndDeployment:      {op: EndDeployment{}, scope: ScopeConnections, tier: TierRecovery},
 	KindStageSite:          {op: DeploySite{Staged: true}, scope: ScopeFiles, tier: TierOrdinary},
 
-	KindCreateUpload:  {op: CreateUpload{}, scope: ScopeFiles, tier: TierOrdinary, since: 14},
-	KindClaimUpload:   {op: ClaimUpload{}, scope: ScopeFiles, tier: TierOrdinary, since: 14},
-	KindAdvanceUpload: {op: AdvanceUpload{}, scope: ScopeFiles, tier: TierOrdinary, since: 14},
-	KindDeleteUpload:  {op: DeleteUpload{}, scope: ScopeFiles, tier: TierRecovery, role: effect, since: 14},
-	KindTryAttachBlob: {op: AttachBlob{Trial: true}, scope: ScopeFiles, tier: TierOrdinary, role: effect | byUsers, since: 15},
+	KindCreateUpload:  {op: CreateUpload{}, scope: ScopeFiles, tier: TierOrdinary, since: protocol.ResumableUploads},
+	KindClaimUpload:   {op: ClaimUpload{}, scope: ScopeFiles, tier: TierOrdinary, since: protocol.ResumableUploads},
+	KindAdvanceUpload: {op: AdvanceUpload{}, scope: ScopeFiles, tier: TierOrdinary, since: protocol.ResumableUploads},
+	KindDeleteUpload:  {op: DeleteUpload{}, scope: ScopeFiles, tier: TierRecovery, role: effect, since: protocol.ResumableUploads},
+	KindTryAttachBlob: {op: AttachBlob{Trial: true}, scope: ScopeFiles, tier: TierOrdinary, role: effect | byUsers, since: protocol.UploadTrials},
 
 	// Deletes, and the task steps that complete them.
 	KindDeleteEntity:        {op: DeleteEntity{}, scope: ScopeApplications, tier: TierRecovery, role: effect | byUsers | batched},
@@ -250,7 +250,7 @@ var specs = [...]spec{
 	KindMarkBlobForDeletion: {op: MarkBlobForDeletion{}, scope: ScopeFiles, tier: TierRecovery, role: effect},
 	KindDropEdges:           {op: DropEdges{}, scope: ScopeConnections, tier: TierRecovery, role: effect},
 	KindUnlinkDevices:       {op: UnlinkDevices{}, scope: ScopeConnections, tier: TierRecovery, role: effect},
-	KindDropEndedLinks:      {op: DropEndedLinks{}, scope: ScopeConnections, tier: TierRecovery, role: effect, since: entity.PushProtocol},
+	KindDropEndedLinks:      {op: DropEndedLinks{}, scope: ScopeConnections, tier: TierRecovery, role: effect, since: protocol.SessionLinks},
 	KindDropMemberships:     {op: DropMemberships{}, scope: ScopeConnections, tier: TierRecovery},
 	KindDropJobs:            {op: DropJobs{}, scope: ScopeApplications, tier: TierRecovery, role: effect | followUp},
 	KindClearStep:           {op: ClearStep{}, scope: ScopeApplications, tier: TierRecovery, role: effect},
@@ -362,8 +362,8 @@ var specs = [...]spec{
 	KindAttachBlob:           {op: AttachBlob{}, scope: ScopeFiles, tier: TierOrdinary, role: effect | byUsers},
 	KindImportEntities:       {op: ImportEntities{}, scope: ScopeConnections, tier: TierOrdinary, role: effect},
 	KindRestoreEntities:      {op: ImportEntities{Restore: true}, scope: ScopeConnections, tier: TierOrdinary, role: effect},
-	KindUpsertRows:           {op: UpsertRows{}, scope: ScopeConnections, tier: TierOrdinary, role: effect, since: 14},
-	KindImportLinks:          {op: ImportEdges{WithSessions: true}, scope: ScopeConnections, tier: TierOrdinary, role: effect, since: entity.PushProtocol},
+	KindUpsertRows:           {op: UpsertRows{}, scope: ScopeConnections, tier: TierOrdinary, role: effect, since: protocol.RowUpserts},
+	KindImportLinks:          {op: ImportEdges{WithSessions: true}, scope: ScopeConnections, tier: TierOrdinary, role: effect, since: protocol.SessionLinks},
 	KindImportEdges:          {op: ImportEdges{}, scope: ScopeConnections, tier: TierOrdinary, role: effect},
 	KindImportFeeds:          {op: ImportFeeds{}, scope: ScopeApplications, tier: TierOrdinary, role: effect},
 	KindImportCounters:       {op: ImportCounters{}, scope: ScopeApplications, tier: TierOrdinary, role: effect},
@@ -371,7 +371,7 @@ var specs = [...]spec{
 	KindImportModel:          {op: ImportModel{}, scope: ScopeConnections, tier: TierOrdinary, role: effect},
 	KindNoteJob:              {op: NoteJob{}, scope: ScopeApplications, tier: TierOrdinary, role: effect},
 	KindQueueDeliveries:      {op: QueueDeliveries{}, scope: ScopeConnections, tier: TierOrdinary, role: effect},
-	KindQueueTokens:          {op: QueueDeliveries{ByToken: true}, scope: ScopeConnections, tier: TierOrdinary, role: effect, since: entity.PushProtocol},
+	KindQueueTokens:          {op: QueueDeliveries{ByToken: true}, scope: ScopeConnections, tier: TierOrdinary, role: effect, since: protocol.TokenDeliveries},
 	KindCreateTeam:           {op: CreateTeam{}, scope: ScopeConnections, tier: TierOrdinary, role: byUsers},
 	KindUpdateTeam:           {op: UpdateTeam{}, scope: ScopeConnections, tier: TierOrdinary, role: byUsers},
 	KindInviteToTeam:         {op: InviteToTeam{}, scope: ScopeConnections, tier: TierOrdinary, role: effect | byUsers},
@@ -393,7 +393,7 @@ func (k Kind) spec() spec {
 // because an unknown command halts the node that applies it.
 func (k Kind) Protocol() uint32 {
 	if s := k.spec(); s.op != nil {
-		return max(s.since, entity.OldestProtocol)
+		return max(uint32(s.since), protocol.Oldest)
 	}
 	return 0
 }

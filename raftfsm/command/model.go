@@ -1,6 +1,7 @@
 package command
 
 import (
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/record"
 )
@@ -129,14 +130,17 @@ func (o Configure) kind() Kind {
 
 // minProtocol returns the oldest protocol version that has all fields that the changes use, or 0 if
 // every version has them.
-func (o Configure) minProtocol() (version uint32) {
+func (o Configure) minProtocol() (version protocol.Feature) {
 	for i := range o.Collections {
 		change := &o.Collections[i]
-		if change.hasTimes() || change.Model.Dimensions != nil {
-			version = max(version, 14)
+		if change.hasTimes() {
+			version = max(version, protocol.ConvertedTimes)
+		}
+		if change.Model.Dimensions != nil {
+			version = max(version, protocol.VectorDimensions)
 		}
 		if change.Model.GuestRead || toggleGuestRead(change.Changed)&ModelGuestRead != 0 {
-			version = max(version, entity.GuestReadProtocol)
+			version = max(version, protocol.GuestRead)
 		}
 	}
 	return version

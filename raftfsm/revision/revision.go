@@ -19,6 +19,7 @@ import (
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/rule"
@@ -89,7 +90,7 @@ func New(host Host, app entity.AppID, collection string, s *entity.Settings) *Wr
 	return &Writer{
 		Host: host, Meter: work.NewMeter(command.DefaultBudget), Merger: &jsontext.Merger{Bounded: true},
 		App: app, Collection: collection, Settings: s, Model: model.Compile(s), Paths: model.CompilePaths(collection, s),
-		Protocol: entity.Protocol,
+		Protocol: protocol.Newest,
 	}
 }
 
@@ -247,7 +248,7 @@ func (w *Writer) checkAccountCascades(stored, properties []byte) error {
 // checkCreatorCascade rejects a user's new account if the stamp would give it a
 // [model.CreatorCascade]. Only earlier releases and restores store such settings.
 func (w *Writer) checkCreatorCascade() error {
-	if w.Protocol < 14 || w.By.User.IsZero() {
+	if !protocol.NoCreatorCascade.In(w.Protocol) || w.By.User.IsZero() {
 		return nil
 	}
 	if name := model.CreatorCascade(w.Collection, w.Settings); name != "" {
@@ -289,7 +290,7 @@ func (w *Writer) approve(which int, former, next *entity.Entity) error {
 
 // checkRuleTimes applies [model.Paths.CheckRuleTimes] to a new version. former may be nil.
 func (w *Writer) checkRuleTimes(former, next *entity.Entity) error {
-	if w.Protocol < 14 || w.IsRestore {
+	if !protocol.RuleTimes.In(w.Protocol) || w.IsRestore {
 		return nil
 	}
 	return rejection(w.Paths.CheckRuleTimes(w.Meter, cmp.Or(former, &entity.Entity{}).JSON, next.JSON))
@@ -337,7 +338,7 @@ func (w *Writer) checkPaths(properties, stored []byte, mask *model.Mask) ([]byte
 		return w.checkSpelling(properties)
 	}
 	check := w.Paths.CheckUnambiguous
-	if w.Protocol < 14 {
+	if !protocol.UnambiguousPaths.In(w.Protocol) {
 		check = w.Paths.CheckUser
 	}
 	properties, err := check(w.Meter, properties, stored, mask)

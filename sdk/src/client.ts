@@ -40,8 +40,6 @@ export interface Options {
    * timeout for each attempt, except for file transfers. Defaults to 20,000.
    */
   retryTimeout?: number
-  /** @deprecated Use `retryTimeout`, which takes precedence if both are set. */
-  patience?: number
   /** A replacement for the global `fetch`. */
   fetch?: typeof fetch
   /** A replacement for the browser's passkey prompts, for React Native and other native apps. */
@@ -87,7 +85,7 @@ export abstract class Client<U extends { uuid: string }> {
       throw new TypeError('apiKey must not be empty, or combined with token or clientCredentials')
     this.authenticator = options.passkeyAuthenticator
     this.session = new Session(
-      new Transport(nodes, options.retryTimeout ?? options.patience ?? 20_000, options.fetch),
+      new Transport(nodes, options.retryTimeout ?? 20_000, options.fetch),
       (!credentials && !apiKey && (options.store ?? browserStore())) || memoryStore(),
       'trellis:' + nodes[0],
       apiKey ? () => apiKey : (options.parent ?? options.token),

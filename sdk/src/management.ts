@@ -185,9 +185,9 @@ export class Management extends Client<Admin> {
 
   constructor(server: string | URL, options: Options = {}) {
     super(absoluteUrl(server), '/management', options)
-    const { nodes, retryTimeout, patience, fetch } = options
+    const { nodes, retryTimeout, fetch } = options
     this.server = absoluteUrl(server)
-    this.options = { nodes, retryTimeout, patience, fetch }
+    this.options = { nodes, retryTimeout, fetch }
   }
 
   override get sessions(): Sessions {

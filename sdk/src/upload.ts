@@ -141,19 +141,9 @@ async function createUpload(
     signal,
     headers: { 'Upload-Length': String(size), 'Upload-Metadata': encoded },
   })
-  try {
-    const headers: Headers = await app.send('POST', path + '/_uploads', message)
-    // The client chooses the node, so it ignores the rest of the URL.
-    const id = headers.get('Location')?.split('/_uploads/')[1]
-    return id && `${path}/_uploads/${id}`
-  } catch (error) {
-    // Version 0.4 treats the request as an empty write to an entity named "_uploads".
-    const mayLackEndpoint = [400, 401, 404, 405, 501].includes((error as TrellisError)?.status)
-    // A form would be rejected for the same property.
-    const isInvalid = (error as TrellisError)?.property !== undefined
-    if (!mayLackEndpoint || isInvalid || error instanceof SignedOutError) throw error
-    return undefined
-  }
+  const headers: Headers = await app.send('POST', path + '/_uploads', message)
+  // The client chooses the node, so it ignores the rest of the URL.
+  return `${path}/_uploads/${headers.get('Location')?.split('/_uploads/')[1]}`
 }
 
 /**

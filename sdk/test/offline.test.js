@@ -386,7 +386,7 @@ test('the rows of a select list show queued writes, and are not stored as entiti
   assert.deepEqual([await pageOf(query()), await pageOf(device.todos)], ['c a', '…'])
 })
 
-test('the results and writes that version 0.3 stored are kept', async (t) => {
+test('the writes that version 0.3 stored are kept', async (t) => {
   let device = await launchSignedIn(t)
   const entity = await device.todos.create({ text: 'old', done: false })
   const [uuid, body] = [entity.uuid, { done: true }]
@@ -416,9 +416,7 @@ test('the results and writes that version 0.3 stored are kept', async (t) => {
   }))
     device.items.set(`trellis:${device.app.url}:${device.user.uuid}:${name}`, JSON.stringify(value))
   device = restart(t, device, { isDown: true })
-  assert.equal(await pageOf(device.todos.find`done = true`), 'old…')
-  assert.equal(await pageOf(device.todos.find`done = false`), '')
-  assert.equal(storedText(device).split('"old"').length, 2)
+  await assert.rejects(pageOf(device.todos.find`done = false`), UnavailableError)
   device.isDown = false
   await device.queue.flush()
   assert.equal((await admin.collection('todos').get(uuid)).done, true)

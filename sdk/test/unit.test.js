@@ -52,12 +52,8 @@ test('App rejects a URL without an organization and an application', () => {
     assert.throws(() => new App(address), TypeError)
 })
 
-test('patience is a deprecated alias of retryTimeout', async () => {
-  for (const options of [
-    { retryTimeout: 0 },
-    { patience: 0 },
-    { retryTimeout: 0, patience: 60_000 },
-  ]) {
+test('retryTimeout limits the retries', async () => {
+  for (const options of [{ retryTimeout: 0 }]) {
     let attempts = 0
     // Only the first attempt fails, so a client that ignored the option would retry and succeed.
     const fetch = async () => new Response('{"entities":[]}', { status: attempts++ ? 200 : 503 })

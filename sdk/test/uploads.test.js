@@ -101,17 +101,6 @@ test('a resumable upload has the result of a form', async () => {
   await assert.rejects(clips.upload(app.newUuid(), large), client.NotFoundError)
 })
 
-test('uses a form if the server lacks resumable uploads', async () => {
-  // Version 0.4 responds with 200 if an entity is named "_uploads".
-  for (const status of [200, 401, 404, 405, 501]) {
-    const { app, methods } = connectWith(() => failure(status))
-    const clip = await app.collection('clips').createWithFile({}, large)
-    assert.deepEqual([clip['file-metadata'].checksum, methods], [checksum, ['POST']])
-  }
-  const { app } = connectWith(() => failure(401, 'expired_token'))
-  await assert.rejects(app.collection('clips').createWithFile({}, large), client.SignedOutError)
-})
-
 test('resumes after transient errors, and creates one entity', async () => {
   const faults = { PATCH: [409, 423, 500, 503, 429, 408], HEAD: [423, 503, 401] }
   const { app } = connectWith(async (init, send) => {

@@ -5,15 +5,12 @@ import "github.com/trellisdb/trellis/storage/record"
 // MaxAPIKeys is the maximum number of API keys of one organization or application.
 const MaxAPIKeys = 100
 
-// BypassRulesProtocol is the first protocol version in which a limited API key can bypass rules.
-const BypassRulesProtocol = 15
-
 // APIKey is the stored record of an API key. The key itself is never stored.
 type APIKey struct {
 	Hash        [32]byte // SHA-256 hash of the key
 	Application bool     // whether the owner is an application rather than an organization
 	FullAccess  bool     // if false, Roles and Permissions define the key's access
-	BypassRules bool     // whether row-level rules do not apply; needs [BypassRulesProtocol]
+	BypassRules bool     // whether row-level rules do not apply; needs protocol 15
 	Name        string
 	Suffix      string // last characters of the key's checksum, by which people can recognize the key
 	Creator     ID     // administrator, or organization whose client created the key

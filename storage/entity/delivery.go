@@ -11,7 +11,7 @@ type Delivery struct {
 	Due      int64  // earliest time of the next attempt, in Unix milliseconds; never negative
 	Queued   int64  // time when the delivery was queued, in Unix milliseconds; never negative
 	Attempts uint32 // number of delivery attempts that failed with a retryable error
-	User     Seq    // [Recipient.User]; it needs [PushProtocol]
+	User     Seq    // [Recipient.User]; it needs protocol 16
 }
 
 // deviceBits is the number of bits that a device's sequence number has in a delivery number.

@@ -2,10 +2,6 @@ package entity
 
 import "github.com/trellisdb/trellis/storage/record"
 
-// PushProtocol is the first protocol in which a link to a device ends with its session, and a
-// delivery identifies its token and its user.
-const PushProtocol = 16
-
 // TokenSuffix ends the name of each device property that holds a push token. The rest of the name
 // identifies the notifier.
 const TokenSuffix = ".notifier.id"

@@ -102,7 +102,12 @@ const (
 	TaskImportFile = "import-file"
 	TaskExportFile = "export-file"
 	TaskExpireJobs = "expire-jobs"
+
+	TaskFailStoreJobs = "fail-store-jobs" // conversion that ends the tasks of jobs on S3
 )
+
+// NoStoreJobs is the error message for export and import jobs on S3.
+const NoStoreJobs = `export and import jobs on S3 are not supported; use "trellis export" and "trellis import"`
 
 func (s JobState) valid() bool { return s >= JobCreated && s <= JobFailed }
 

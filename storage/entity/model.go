@@ -53,9 +53,6 @@ type Model struct {
 	Renamed bool
 }
 
-// GuestReadProtocol is the first protocol version that has [Model.GuestRead].
-const GuestReadProtocol = 15
-
 // MaxGuestRead is the maximum number of an application's collections that have [Model.GuestRead].
 const MaxGuestRead = 100
 
@@ -159,7 +156,7 @@ type Constraint struct {
 	NameKey bool
 	// AllScripts marks a search index that has the current words
 	// (docs/design/indexes.md#search-terms). Release 0.2 created indexes without the mark, which
-	// only release 0.3 can rebuild.
+	// are deleted when such data is opened.
 	AllScripts bool
 	// Symbols marks a search index that also has the terms that result from symbols, such as "c++" and
 	// "wifi" for "Wi-Fi". It needs protocol 14.
@@ -267,11 +264,23 @@ func (s *Settings) HasOldSearch() bool {
 	return s.Plan.HasOldSearch() || slices.ContainsFunc(s.Older, func(p IndexPlan) bool { return p.HasOldSearch() })
 }
 
+// LacksSymbols reports whether the plan has a search index without [Constraint.Symbols].
+func (p *IndexPlan) LacksSymbols() bool {
+	return slices.ContainsFunc(p.Constraints, func(k Constraint) bool { return k.Kind == SearchConstraint && !k.Symbols })
+}
+
+// LacksSearch reports whether the model declares search indexes that the plan lacks, because they
+// were from release 0.2 and have been deleted.
+func (s *Settings) LacksSearch() bool {
+	isSearch := func(k Constraint) bool { return k.Kind == SearchConstraint }
+	return len(s.Model.Search) > 0 && !slices.ContainsFunc(s.Plan.Constraints, isSearch)
+}
+
 // TaskUpgradeRules is the kind of the periodic task that resolves the subqueries of rules again if
 // they were saved under protocol 12.
 const TaskUpgradeRules = "upgrade-rules"
 
-// TaskUpgradeSearch is the kind of a periodic task that only release 0.3 creates.
+// TaskUpgradeSearch is the kind of the periodic task that rebuilds outdated search indexes.
 const TaskUpgradeSearch = "upgrade-search"
 
 // UseNameKey makes names unique per owner instead of per collection. It must be called only on the

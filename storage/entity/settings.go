@@ -312,3 +312,11 @@ func (p *IndexPlan) composite(number uint32) *Composite {
 // RestoreLockPrefix starts the [Settings.UpdatedBy] of a collection that a restore has locked until
 // it stores the exported rules. The value is stored, so it must not change.
 const RestoreLockPrefix = "unfinished restore"
+
+// ExtendedRuleVersion is the first byte of an encoded rule or condition that has the syntax of
+// protocol 13. Older ones have version 1.
+const ExtendedRuleVersion = 2
+
+// LatestRuleVersion is the first byte of an encoded rule or condition that has the syntax of
+// protocol 14.
+const LatestRuleVersion = 3

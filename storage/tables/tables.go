@@ -112,7 +112,7 @@ var (
 	// SessionEpochs holds the session epoch of each account, unless it is 0.
 	SessionEpochs = perApp(table[entity.ID, entity.SessionEpoch]("l", "session epoch"))
 	// SessionDevices lists each user's links to devices whose session has not been revoked. It needs
-	// [entity.PushProtocol].
+	// protocol 16.
 	SessionDevices = perApp(groups[entity.ID, entity.SessionDevice, struct{}]("yd", "session device"))
 	// Grants lists the permissions of each user, group and role, in canonical form.
 	Grants = perApp(groups[entity.ID, string, struct{}]("g", "permission"))
@@ -279,7 +279,7 @@ var (
 	// Deliveries holds each notification's deliveries, by [entity.DeliveryNumber].
 	Deliveries = perApp(groups[entity.Seq, entity.Seq, entity.Delivery]("q", "delivery"))
 	// DeliveryTokens lists the digests of the tokens for which each notification has a delivery. It
-	// needs [entity.PushProtocol].
+	// needs protocol 16.
 	DeliveryTokens = perApp(groups[entity.Seq, [16]byte, struct{}]("yt", "delivery token"))
 )
 

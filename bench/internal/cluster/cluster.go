@@ -247,8 +247,7 @@ func (c *Cluster) config(i int) server.Config {
 			// Restore Usergrid's permissive defaults, which the test scenarios need. A node that
 			// has a base URL or a non-loopback address would otherwise use stricter security
 			// settings.
-			"TRELLIS_PUBLIC_REGISTRATION=true", "TRELLIS_NEW_APPLICATIONS=open", "TRELLIS_ADMIN_PASSWORD_MIN_LENGTH=4",
-			"TRELLIS_FUNCTIONS_ORGS=*"},
+			"TRELLIS_PUBLIC_REGISTRATION=true", "TRELLIS_NEW_APPLICATIONS=open", "TRELLIS_ADMIN_PASSWORD_MIN_LENGTH=4"},
 	}
 	cfg.Env = append(cfg.Env, c.cfg.Env...)
 	cfg.Wrap = n.cgroupWrapper()

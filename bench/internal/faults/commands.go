@@ -1,6 +1,6 @@
 // Package faults implements the bench commands that check the server's guarantees during failures,
-// attacks and cluster changes: attack, soak, survive, upgrade, planned and damage. Each command
-// returns an error if it finds a violation.
+// attacks and cluster changes: attack, soak, survive, upgrade, freeze, reopen, planned and damage.
+// Each command returns an error if it finds a violation.
 package faults
 
 import (
@@ -39,6 +39,18 @@ func Commands() []*cobra.Command {
 			Short:   "Upgrade a cluster from an older version one node at a time and verify its data",
 			Cluster: harness.TestCluster{Nodes: 3, Seed: randomSeed, NumApps: 3},
 			NewJob:  func(b *harness.TestCluster) harness.Job { return &upgrader{soaker: soaker{TestCluster: b}} },
+		},
+		{
+			Name:    "freeze",
+			Short:   "Store every kind of data with one version, and save it as a fixture for later versions",
+			Cluster: harness.TestCluster{Nodes: 1, Seed: 1},
+			NewJob:  func(b *harness.TestCluster) harness.Job { return &freezer{TestCluster: b} },
+		},
+		{
+			Name:    "reopen",
+			Short:   "Compare the first start on an older version's data with an ordinary restart",
+			Cluster: harness.TestCluster{Nodes: 1, Seed: 1},
+			NewJob:  func(b *harness.TestCluster) harness.Job { return &reopener{TestCluster: b} },
 		},
 		{
 			Name:    "planned",

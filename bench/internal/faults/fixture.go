@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -20,9 +21,8 @@ import (
 type upgradeFixture struct {
 	app       client.Application
 	callers   map[string]string // Authorization headers, by caller name
-	responses map[string]string // recorded responses, keyed by caller and path
+	responses map[string]any    // recorded responses, keyed by caller and path
 	position  string            // change feed position in the notes collection, saved before the upgrade
-	cursor    string            // pagination cursor after the first page of items
 	team      string            // UUID of a team
 	reads     []fixtureRequest  // the reads that the older version supports
 	scheduled string            // UUID of the scheduled notification
@@ -33,8 +33,8 @@ type upgradeFixture struct {
 // placeholders {app}, {org}, {name} and {team}.
 type fixtureRequest struct{ caller, method, path, body string }
 
-// fixtureWrites lists the requests that create the fixture. They are sent before the upgrade, so
-// the latest release must support all of them. fixture02.go to fixture05.go add more data.
+// fixtureWrites lists the requests that create the fixture. Release 0.1.0 must support all of
+// them; see fixtureReleases for later data.
 var fixtureWrites = []fixtureRequest{
 	{"root", "PUT", "{app}/items/_settings", `{"indexes":[["kind","price desc"]],"schema":{"type":"object","properties":{"price":{"type":"number"}}}}`},
 	{"root", "PUT", "{app}/notes/_settings", `{"rules":{"read":"owner = ${user} or shared = true","update":"owner = ${user}"},"stamp":{"owner":"${user}"}}`},
@@ -63,13 +63,13 @@ var fixtureWrites = []fixtureRequest{
 	{"app", "POST", "{app}/devices", `{"name":"phone","bell.notifier.id":"a token"}`},
 	{"root", "POST", "/management/orgs/{org}/apps", `{"name":"closed","access":"owner"}`},
 	{"root", "POST", "/management/orgs/{org}/users", `{"username":"eve","name":"Eve","email":"eve@example.com","password":"secret-eve"}`},
-	{"root", "POST", "/management/orgs/{org}/apps/{name}/webhooks", `{"url":"https://example.com/hook","collection":"items","ql":"price > 5"}`},
+	{"root", "POST", "/management/orgs/{org}/apps/{name}/webhooks", `{"url":"https://hooks.invalid/items","collection":"items","ql":"price > 5","paused":true}`},
 	{"root", "POST", "/management/orgs/{org}/apps/{name}/exports", `{"collection":"items","format":"csv","ql":"price > 5"}`},
 	{"root", "POST", "/management/orgs/{org}/apps/{name}/imports", `{"collection":"items","format":"csv","size":100}`},
 }
 
 // fixtureReads lists the requests that are sent before and after the upgrade. Their responses must
-// be identical, except for volatileFields and addedFields.
+// be identical, except for volatileFields and the fields that the newer version adds.
 var fixtureReads = []fixtureRequest{
 	{caller: "app", path: "{app}/items"},
 	{caller: "app", path: "{app}/items?ql=price < 40 order by price"},
@@ -129,9 +129,22 @@ var idempotentWrite = fixtureRequest{"app", "POST", "{app}/orders", `{"item":"la
 
 const idempotencyHeader = "Idempotency-Key: before-the-upgrade"
 
-// createFixture writes the fixture data and records the responses to fixtureReads. root is the
-// superuser's Authorization header.
-func createFixture(ctx context.Context, app client.Application, root string) (*upgradeFixture, error) {
+// fixtureReleases lists the additions to the fixture, each with the first protocol that has them.
+var fixtureReleases = []struct {
+	protocol uint32
+	add      func(*upgradeFixture, context.Context) error
+}{
+	{11, (*upgradeFixture).addRelease02},
+	{12, (*upgradeFixture).addRelease03},
+	{13, (*upgradeFixture).addRelease04},
+	{14, (*upgradeFixture).addRelease05},
+	{15, (*upgradeFixture).addProtocol15},
+	{16, (*upgradeFixture).addProtocol16},
+}
+
+// createFixture writes the data that a cluster of the given protocol can store, and records the
+// responses to the reads. root is the superuser's Authorization header.
+func createFixture(ctx context.Context, app client.Application, root string, protocol uint32) (*upgradeFixture, error) {
 	s := &upgradeFixture{app: app, reads: fixtureReads, callers: map[string]string{"root": root, "app": "Authorization: Bearer " + app.Token}}
 	if err := s.doAll(ctx, fixtureWrites); err != nil {
 		return nil, err
@@ -142,17 +155,13 @@ func createFixture(ctx context.Context, app client.Application, root string) (*u
 	if err := uploadFile(app.Target, app.Path("items", "lamp"), fileContent()); err != nil {
 		return nil, err
 	}
-	if err := s.addRelease02(ctx); err != nil {
-		return nil, err
-	}
-	if err := s.addRelease03(ctx); err != nil {
-		return nil, err
-	}
-	if err := s.addRelease04(ctx); err != nil {
-		return nil, err
-	}
-	if err := s.addRelease05(ctx); err != nil {
-		return nil, err
+	for _, release := range fixtureReleases {
+		if release.protocol > protocol {
+			break
+		}
+		if err := release.add(s, ctx); err != nil {
+			return nil, err
+		}
 	}
 	var page client.Page
 	var at struct{ Position string }
@@ -166,7 +175,7 @@ func createFixture(ctx context.Context, app client.Application, root string) (*u
 	); err != nil {
 		return nil, err
 	}
-	s.cursor = page.Cursor
+	s.reads = slices.Concat(s.reads, []fixtureRequest{{caller: "app", path: "{app}/items?limit=2&cursor=" + page.Cursor}})
 	s.position = at.Position
 	s.scheduled = sent.Entities[0].UUID
 	var err error
@@ -223,9 +232,7 @@ func (s *upgradeFixture) do(ctx context.Context, r fixtureRequest, out any, head
 	conn := client.NewConn(s.app.Addr, client.Timeout)
 	defer conn.Close() //nolint:errcheck // there are no pending writes
 	body := []byte(s.expand(r.body))
-	if r.caller != "" {
-		headers = append(headers, s.callers[r.caller])
-	}
+	headers = append(headers, s.headersOf(r)...)
 	if r.body == "" {
 		body = nil
 	}
@@ -243,7 +250,20 @@ func (s *upgradeFixture) do(ctx context.Context, r fixtureRequest, out any, head
 	return json.Unmarshal(resp, out)
 }
 
+// headersOf returns the headers that authenticate the caller of a request.
+func (s *upgradeFixture) headersOf(r fixtureRequest) []string {
+	if r.caller == "" {
+		return nil
+	}
+	return []string{s.callers[r.caller]}
+}
+
 func (s *upgradeFixture) request(addr string, r fixtureRequest, body []byte, headers ...string) []byte {
+	return client.AppendRequest(nil, r.method, s.target(r), addr, "", body, headers...)
+}
+
+// target returns the path and the escaped query of a request.
+func (s *upgradeFixture) target(r fixtureRequest) string {
 	path, query, _ := strings.Cut(s.expand(r.path), "?")
 	if query != "" {
 		values := strings.Split(query, "&")
@@ -253,19 +273,18 @@ func (s *upgradeFixture) request(addr string, r fixtureRequest, body []byte, hea
 		}
 		path += "?" + strings.Join(values, "&")
 	}
-	return client.AppendRequest(nil, r.method, path, addr, "", body, headers...)
+	return path
 }
 
 // readAll reads all fixture data from the node at addr and returns the responses without their
 // volatile fields.
-func (s *upgradeFixture) readAll(ctx context.Context, addr string) (map[string]string, error) {
+func (s *upgradeFixture) readAll(ctx context.Context, addr string) (map[string]any, error) {
 	conn := client.NewConn(addr, client.Timeout)
 	defer conn.Close() //nolint:errcheck // there are no pending writes
-	responses := map[string]string{}
-	next := fixtureRequest{caller: "app", path: "{app}/items?limit=2&cursor=" + s.cursor}
-	for _, q := range append([]fixtureRequest{next}, s.reads...) {
+	responses := map[string]any{}
+	for _, q := range s.reads {
 		q.method = cmp.Or(q.method, http.MethodGet)
-		status, body, err := conn.Do(s.request(addr, q, nil, s.callers[q.caller]))
+		status, body, err := conn.Do(s.request(addr, q, nil, s.headersOf(q)...))
 		if err = errors.Join(err, ctx.Err()); err != nil {
 			return nil, fmt.Errorf("%s %s: %w", q.method, q.path, err)
 		}
@@ -274,12 +293,7 @@ func (s *upgradeFixture) readAll(ctx context.Context, addr string) (map[string]s
 			return nil, fmt.Errorf("%s %s as %s: unexpected response (status %d): %.300s", q.method, q.path, q.caller, status, body)
 		}
 		removeFields(resp, volatileFields...)
-		removeFields(resp, addedFields...)
-		text, err := json.Marshal(resp)
-		if err != nil {
-			return nil, err
-		}
-		responses[q.caller+" "+q.path] = string(text)
+		responses[q.caller+" "+q.path] = resp
 	}
 	return responses, compareFile(s.app.At(addr), s.app.Path("items", "lamp"), fileContent())
 }
@@ -297,10 +311,25 @@ func compareFile(app client.Target, path string, want []byte) error {
 
 // volatileFields lists the response fields that depend on the time, the serving node or the number
 // of delivery attempts. The use of allowances depends on recent requests.
-var volatileFields = []string{"allowances", "timestamp", "duration", "uri", "params", "cursor", "position", "deliveries", "failures", "lastError", "nextAttempt", "state", "lastDelivery", "lastUsed"}
+var volatileFields = []string{"allowances", "timestamp", "duration", "uri", "params", "cursor", "position", "deliveries", "failures", "lastError", "nextAttempt", "state", "lastDelivery", "lastUsed", "lastReindexed"}
 
-// addedFields lists the response fields that the latest release does not have.
-var addedFields []string
+// hasAll reports whether a JSON value equals before, except for additional members of objects.
+func hasAll(now, before any) bool {
+	switch before := before.(type) {
+	case map[string]any:
+		object, isObject := now.(map[string]any)
+		for name, value := range before {
+			if !hasAll(object[name], value) {
+				return false
+			}
+		}
+		return isObject
+	case []any:
+		list, _ := now.([]any)
+		return slices.EqualFunc(list, before, hasAll)
+	}
+	return now == before
+}
 
 func removeFields(v any, names ...string) {
 	switch v := v.(type) {
@@ -325,8 +354,8 @@ func (s *upgradeFixture) compare(ctx context.Context, addr string) error {
 		return err
 	}
 	for key, before := range s.responses {
-		if now[key] != before {
-			err = errors.Join(err, fmt.Errorf("response to %s changed from\n%.1500s\nto\n%.1500s", key, before, now[key]))
+		if !hasAll(now[key], before) {
+			err = errors.Join(err, fmt.Errorf("response to %s changed from\n%.1500s\nto\n%.1500s", key, fmt.Sprint(before), fmt.Sprint(now[key])))
 		}
 	}
 	return err

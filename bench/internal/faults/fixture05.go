@@ -93,9 +93,12 @@ func (s *upgradeFixture) startUpload() error {
 	return s.patchUpload(0, uploadStart)
 }
 
-// finishUpload sends the rest of the upload that the older version has started, and checks the
-// file.
+// finishUpload sends the rest of the upload that the older version has started, if any, and
+// checks the file.
 func (s *upgradeFixture) finishUpload() error {
+	if s.upload == "" {
+		return nil
+	}
 	if err := s.patchUpload(len(uploadStart), uploadEnd); err != nil {
 		return err
 	}

@@ -28,11 +28,14 @@ type upgrader struct {
 	from string // path of the older binary
 	to   string
 
+	fullStop bool
+
 	fixture *upgradeFixture
 }
 
 func (u *upgrader) Flags(f *pflag.FlagSet) {
 	f.StringVar(&u.from, "from", "", "binary of the older version; --server is the newer one")
+	f.BoolVar(&u.fullStop, "full-stop", false, "kill all nodes under load instead of replacing one at a time, as an upgrade across releases requires")
 }
 
 func (u *upgrader) Prepare(ctx context.Context) (err error) {
@@ -63,7 +66,7 @@ func (u *upgrader) Run(ctx context.Context) error {
 	last := len(u.Apps) - 1 // Reserve the last application for the fixture data, so that the load clients do not modify it.
 	home := u.Application(last)
 	u.Apps = u.Apps[:last]
-	if u.fixture, err = createFixture(ctx, home, client.Basic(u.Superuser, u.Password)); err != nil {
+	if u.fixture, err = createFixture(ctx, home, client.Basic(u.Superuser, u.Password), oldProtocol); err != nil {
 		return fmt.Errorf("create fixture on the older version: %w", err)
 	}
 	addr := u.Cluster.Addr(0)
@@ -71,15 +74,12 @@ func (u *upgrader) Run(ctx context.Context) error {
 		harness.RunTool(ctx, u.from, u.Password, addr, "export", "--org", home.Org, "--app", home.App, "-o", u.file("old.ndjson"))); err != nil {
 		return err
 	}
-	for i := range u.Nodes {
-		if err := u.upgrade(ctx, i); err != nil {
-			return fmt.Errorf("upgrade node %d of %d: %w", i+1, u.Nodes, err)
-		}
-		if i == 0 && u.Nodes > 1 { // The protocol is unchanged, so the node can be rolled back.
-			if err := errors.Join(u.replace(ctx, 0, u.from), u.replace(ctx, 0, u.to)); err != nil {
-				return fmt.Errorf("roll back the first node: %w", err)
-			}
-		}
+	replaceNodes := u.roll
+	if u.fullStop {
+		replaceNodes = u.killAndUpgrade
+	}
+	if err := replaceNodes(ctx); err != nil {
+		return err
 	}
 	// This waits for the new protocol, so that the remaining checks use it.
 	if err := u.verifyDowngrade(ctx, oldProtocol); err != nil {
@@ -112,6 +112,42 @@ func (u *upgrader) Run(ctx context.Context) error {
 	fmt.Fprintf(u.Out, "%d operations on %d keys; %d responses unchanged on every node; %d replica pairs had matching digests\n",
 		u.total.Operations, u.keys, len(u.fixture.responses), u.pairs+pairs)
 	return u.restore(ctx)
+}
+
+// roll upgrades the nodes one at a time, and rolls the first one back once.
+func (u *upgrader) roll(ctx context.Context) error {
+	for i := range u.Nodes {
+		if err := u.upgrade(ctx, i); err != nil {
+			return fmt.Errorf("upgrade node %d of %d: %w", i+1, u.Nodes, err)
+		}
+		if i == 0 && u.Nodes > 1 { // The protocol is unchanged, so the node can be rolled back.
+			if err := errors.Join(u.replace(ctx, 0, u.from), u.replace(ctx, 0, u.to)); err != nil {
+				return fmt.Errorf("roll back the first node: %w", err)
+			}
+		}
+	}
+	return nil
+}
+
+// killAndUpgrade checks that the newer binary refuses a rolling upgrade without harm. It then kills
+// all nodes under load, and starts them with that binary.
+func (u *upgrader) killAndUpgrade(ctx context.Context) error {
+	return u.underLoad(ctx, 0, func() error {
+		if err := u.replace(ctx, 0, u.to); !errors.Is(err, server.ErrExited) {
+			return errors.Join(errors.New("the newer binary did not refuse to start beside the older nodes"), err)
+		}
+		u.Cluster.SetBinary(u.from)
+		if err := errors.Join(u.Cluster.Reap(0), u.Start(ctx), client.Sleep(ctx, 3*time.Second)); err != nil {
+			return fmt.Errorf("start the older binary after the refusal: %w", err)
+		}
+		for i := range u.Nodes {
+			if err := u.Cluster.Kill(i); err != nil {
+				return err
+			}
+		}
+		u.Cluster.SetBinary(u.to)
+		return errors.Join(u.Start(ctx), client.Sleep(ctx, time.Second))
+	})
 }
 
 func (u *upgrader) file(name string) string { return filepath.Join(u.Scratch, name) }

@@ -34,7 +34,10 @@ func (u *upgrader) verifyUsage(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		files := len(fileContent()) + len(uploadStart+uploadEnd)
+		files := len(fileContent())
+		if u.fixture.upload != "" {
+			files += len(uploadStart + uploadEnd)
+		}
 		if q.Counting || q.UsedByFiles != files || q.Used < files+len(wideNote()) {
 			return fmt.Errorf("got %+v, want a completed count with %d bytes of files and at least %d other bytes", q, files, len(wideNote()))
 		}

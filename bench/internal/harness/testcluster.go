@@ -204,6 +204,9 @@ func (b *TestCluster) Config() cluster.Config {
 	if server.HasFlag(b.Binary, "--shutdown-delay") {
 		env = append([]string{"TRELLIS_SHUTDOWN_DELAY=0s"}, env...)
 	}
+	if server.HasFlag(b.Binary, "--functions-orgs") {
+		env = append([]string{"TRELLIS_FUNCTIONS_ORGS=*"}, env...)
+	}
 	if b.VerifyEvery > 0 && server.HasFlag(b.Binary, "--verify-every") {
 		env = append([]string{"TRELLIS_VERIFY_EVERY=" + b.VerifyEvery.String()}, env...)
 	}

@@ -40,7 +40,7 @@ const (
 
 // peerClock is the result of the last successful poll of a peer.
 type peerClock struct {
-	origin time.Time // zero if the peer reports no time, as in release 0.3.0
+	origin time.Time
 	polled time.Time
 }
 
@@ -53,9 +53,6 @@ func (c peerClocks) agreeWith(origin, local time.Time) bool {
 		agreeing++
 	}
 	for _, peer := range c {
-		if peer.origin.IsZero() {
-			continue
-		}
 		total++
 		if clocksAgree(origin, peer.origin) {
 			agreeing++
@@ -70,7 +67,7 @@ func (c peerClocks) majority(local time.Time) (origin time.Time, found bool) {
 		return local, true
 	}
 	for _, peer := range c {
-		if !peer.origin.IsZero() && c.agreeWith(peer.origin, local) {
+		if c.agreeWith(peer.origin, local) {
 			return peer.origin, true
 		}
 	}
@@ -134,10 +131,7 @@ func (m *Monitor) RecordPeer(id entity.NodeID, reported int64, sent time.Time) {
 	if now.Sub(sent) > rpc.CallTimeout {
 		return // This process was paused, so the age of the reading is unknown.
 	}
-	peer := peerClock{polled: now}
-	if reported != 0 {
-		peer.origin = time.UnixMilli(reported).Add(-now.Sub(m.cfg.Started))
-	}
+	peer := peerClock{polled: now, origin: time.UnixMilli(reported).Add(-now.Sub(m.cfg.Started))}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	peers := maps.Clone(*m.peers.Load())

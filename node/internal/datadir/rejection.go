@@ -29,7 +29,7 @@ const (
 // and the reporting node have each removed the other in a repair.
 const RepairedSeparately DiskFault = "repaired_separately"
 
-// diskFaultCodes lists the faults by their number in a handshake. Release 0.3 sends only 0 and 1.
+// diskFaultCodes lists the faults by their number in a handshake.
 var diskFaultCodes = []DiskFault{"", RolledBack, Corrupt, OtherCluster, fencedOff}
 
 const (

@@ -27,7 +27,7 @@ const generationInterval = time.Second
 var errRolledBack = newRejection(RolledBack, "it is an old copy, because another node has seen a later state of it")
 
 // fenceGeneration is the generation that a node claims to have seen of a fenced node; see
-// [Guard.isFenced]. No history contains it, so a node of release 0.3 also stops.
+// [Guard.isFenced]. No history contains it.
 var fenceGeneration = storage.Generation{Count: math.MaxUint64}
 
 // exchange sends a value of fixed size, and returns the value that the other end has sent.

@@ -38,7 +38,7 @@ const (
 )
 
 // health describes a node's ability to lead partitions and to run their tasks. Each node computes
-// its own, and sends it in its [PollResponse]. Release 0.3 sends only Space and Corrupt.
+// its own, and sends it in its [PollResponse].
 type health struct {
 	diskspace.Space
 	Corrupt     []entity.Partition `json:"corrupt,omitempty"`
@@ -121,7 +121,7 @@ func (mon *Monitor) candidateHealth(id entity.NodeID) (health, bool) {
 	if id == mon.cfg.Members.Self() {
 		h, known = mon.ownHealth(), true
 	}
-	h.WrongClock = h.WrongClock || mon.cfg.Clock.IsPeerWrong(id) // Release 0.3.1 reports only its time.
+	h.WrongClock = h.WrongClock || mon.cfg.Clock.IsPeerWrong(id) // It may not have noticed yet.
 	h.SlowDisk = h.SlowDisk || h.DiskLatency >= slowLatency
 	_, h.brokenLinks = mon.cfg.Links.BrokenLinks(id)
 	return h, known

@@ -14,15 +14,14 @@ import (
 // PollResponse is the response to the call with which nodes poll each other.
 type PollResponse struct {
 	health
-	Leaderless links.LeaderlessTimes `json:"leaderless,omitempty"` // omitted by release 0.2.0
+	Leaderless links.LeaderlessTimes `json:"leaderless,omitempty"`
 	// Generation belongs to Node, which is not the polled node if the address has been reassigned.
-	// Release 0.2 omits both fields.
 	Node       entity.NodeID      `json:"node"`
 	Generation storage.Generation `json:"generation"`
 
-	Delays links.ResponseDelays `json:"delays"` // nil in release 0.2
+	Delays links.ResponseDelays `json:"delays"`
 
-	Time int64 `json:"time,omitempty"` // wall clock, in Unix milliseconds; omitted before release 0.3.1
+	Time int64 `json:"time,omitempty"` // wall clock, in Unix milliseconds
 }
 
 // ServePoll responds to another node's [Monitor.PollPeers].

@@ -24,7 +24,7 @@ const suspectTimeout = 2 * linkCheckInterval
 type ResponseDelays map[entity.NodeID]time.Duration
 
 // connectivity holds the ResponseDelays of this node and of the peers that responded to its last
-// poll. It omits peers of release 0.2, and links to nodes that gossip reports as down.
+// poll. It omits links to nodes that gossip reports as down.
 type connectivity map[entity.NodeID]ResponseDelays
 
 // Delays returns the peers that have recently not responded to this node.

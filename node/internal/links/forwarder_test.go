@@ -5,6 +5,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -47,7 +48,7 @@ func TestForwardedWritesDoNotWaitForOtherApplications(t *testing.T) {
 func TestRetriedWritesDoNotDelayOtherSources(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		proposal := func(source uint32, shared bool) rpc.Proposal {
-			cmd := command.Command{App: entity.FirstApp, Protocol: entity.Protocol, Budget: command.DefaultBudget, Source: source, Op: command.RecordNoOp{}}
+			cmd := command.Command{App: entity.FirstApp, Protocol: protocol.Newest, Budget: command.DefaultBudget, Source: source, Op: command.RecordNoOp{}}
 			return rpc.Proposal{Data: command.AppendCommand(nil, &cmd), Shared: shared}
 		}
 		release := make(chan struct{})

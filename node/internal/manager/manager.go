@@ -9,7 +9,6 @@
 package manager
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -22,6 +21,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/node/internal/membership"
 	"github.com/trellisdb/trellis/node/internal/outages"
 	"github.com/trellisdb/trellis/node/internal/placement"
@@ -125,7 +125,7 @@ func (mg *Manager) Run(ctx context.Context) {
 
 // manageOnce runs one iteration of Run. It creates the cluster record and the initial
 // placements if they are missing, and otherwise updates the placements based on membership and node
-// health. It reports whether the placement table exists.
+// health. It reports whether the placement table exists, and the protocol lets the cluster serve.
 func (mg *Manager) manageOnce(ctx context.Context) (placed bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, replica.ChangeTimeout)
 	defer cancel()
@@ -136,7 +136,7 @@ func (mg *Manager) manageOnce(ctx context.Context) (placed bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	members, protocol, err := mg.cfg.Tables.Members()
+	members, used, err := mg.cfg.Tables.Members()
 	if err != nil {
 		return false, err
 	}
@@ -145,10 +145,13 @@ func (mg *Manager) manageOnce(ctx context.Context) (placed bool, err error) {
 		return false, err
 	}
 	if len(table) == 0 {
-		return false, mg.createInitialPlacements(ctx, cluster, members, protocol)
+		return false, mg.createInitialPlacements(ctx, cluster, members, used)
 	}
-	if err := mg.upgradeProtocol(ctx, members, protocol); err != nil {
+	if err := mg.upgradeProtocol(ctx, members, used); err != nil {
 		return false, err
+	}
+	if used < protocol.OldestPeer { // No client is served, so check again soon.
+		return false, nil
 	}
 	reports := mg.cfg.Reports.Fetch(ctx, members)
 	if formed := newlyFormed(table, reports); len(formed) > 0 {
@@ -194,7 +197,7 @@ func (mg *Manager) ensureCluster(ctx context.Context) (entity.Cluster, error) {
 // createInitialPlacements creates the placement table of a new cluster once all bootstrap nodes
 // have registered as members. It upgrades the protocol version first, so that a new cluster can use
 // all features from the start.
-func (mg *Manager) createInitialPlacements(ctx context.Context, cluster entity.Cluster, members []entity.Member, protocol uint32) error {
+func (mg *Manager) createInitialPlacements(ctx context.Context, cluster entity.Cluster, members []entity.Member, used uint32) error {
 	known := map[entity.NodeID]bool{}
 	for _, m := range members {
 		known[m.ID] = m.State != entity.Removed
@@ -208,7 +211,7 @@ func (mg *Manager) createInitialPlacements(ctx context.Context, cluster entity.C
 		r.Voter = s.Suffrage == raft.Voter
 		system = append(system, r)
 	}
-	if err := mg.upgradeProtocol(ctx, members, protocol); err != nil {
+	if err := mg.upgradeProtocol(ctx, members, used); err != nil {
 		return err
 	}
 	return mg.SetPlacements(ctx, placement.Initial(members, cluster.Partitions, mg.cfg.Replication, system))
@@ -225,21 +228,6 @@ func (mg *Manager) SetPlacements(ctx context.Context, list []entity.Placement) e
 		list = list[len(head):]
 	}
 	return nil
-}
-
-// upgradeProtocol raises the cluster's protocol version to the highest version that all members
-// support.
-func (mg *Manager) upgradeProtocol(ctx context.Context, members []entity.Member, now uint32) error {
-	all := max(cmp.Or(mg.cfg.MaxProtocol, entity.Protocol), entity.OldestProtocol)
-	for _, m := range members {
-		if m.State != entity.Removed {
-			all = min(all, m.Protocol)
-		}
-	}
-	if all <= now {
-		return nil
-	}
-	return mg.cfg.Router.ProposeSystem(ctx, command.SetProtocol{Version: all})
 }
 
 // newlyFormed finds the partitions that have elected their first leader. It returns their

@@ -200,12 +200,11 @@ func TestImpostor(t *testing.T) {
 }
 
 // TestOtherProtocols verifies that Dial returns a descriptive error when the server uses another
-// protocol or is an older build.
+// protocol.
 func TestOtherProtocols(t *testing.T) {
 	a := start(t, config("a"))
 	for greeting, want := range map[string]string{
-		"220 mail.example ESMTP\r\n":               "does not look like a TLS handshake",
-		"TRLP\x01" + strings.Repeat("nonce...", 4): errOldBuild.Error(),
+		"220 mail.example ESMTP\r\n": "does not look like a TLS handshake",
 	} {
 		addr := impostor(t, func(c net.Conn) {
 			_, _ = io.WriteString(c, greeting)

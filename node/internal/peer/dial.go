@@ -209,14 +209,7 @@ func (n *Network) exchangeGreetings(raw net.Conn, o *outbound) (*conn, error) {
 
 // classifyTLSError maps a TLS handshake error to a more specific error if the cause is recognized.
 func classifyTLSError(err error) error {
-	var (
-		notTLS    tls.RecordHeaderError
-		verifyErr *tls.CertificateVerificationError
-	)
-	switch {
-	case errors.As(err, &notTLS) && string(notTLS.RecordHeader[:4]) == "TRLP":
-		return errOldBuild
-	case errors.As(err, &verifyErr):
+	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		return fmt.Errorf("%w: %w", errSecret, err)
 	}
 	return err

@@ -24,7 +24,7 @@ func TestVersion2(t *testing.T) {
 	for _, tc := range []struct{ name, got, want string }{
 		{"greeting", hex.EncodeToString(appendGreeting(nil, &sample)), "0000000300000001" + "00000000000000000000000000000009" + "03" + "617e31"},
 		{"authority", hex.EncodeToString(authority.RawSubjectPublicKeyInfo), "302a300506032b6570032100" + "041479ec066354aae9dbfd4c600dd68186fc9d6da4f46aeeb730455abfc95874"},
-		{"protocol", protocol, "trellis/3"},
+		{"protocol", protocol, "trellis/4"},
 		{"name", authorityName, "trellis cluster"},
 	} {
 		if tc.got != tc.want {

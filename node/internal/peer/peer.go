@@ -23,7 +23,6 @@ var (
 	errNoStream     = errors.New("peer does not serve this stream")
 	errBusy         = errors.New("peer's accept queue for this stream is full")
 	errSlow         = errors.New("handshake is still in progress")
-	errOldBuild     = errors.New("peer runs an older build that does not support TLS; stop and upgrade all nodes")
 )
 
 // StreamID identifies the logical stream to which a connection belongs.
@@ -76,8 +75,7 @@ type Config struct {
 	// OnOtherCluster, if not nil, is called when an authenticated node of another cluster dials.
 	OnOtherCluster func(from entity.NodeID, cluster entity.ID)
 	// Verify, if not nil, runs at both ends as the last step of a handshake, and may exchange data
-	// with the other end. An error closes the connection. The step is skipped unless both ends have
-	// it, because release 0.2 does not.
+	// with the other end. An error closes the connection.
 	Verify func(conn io.ReadWriter, remote entity.NodeID) error
 
 	Secret []byte    // cluster secret; must not be empty, and should be 32 random bytes
@@ -159,14 +157,7 @@ func newNetwork(cfg Config) (*Network, error) {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
 	tlsConn, err := reload.Read(cfg.Log, func() (*tls.Config, error) {
-		c, err := newTLS(cfg.Secret, cfg.SecondarySecret, cfg.TLS)
-		if err != nil {
-			return c, err
-		}
-		if cfg.Verify != nil {
-			c.NextProtos = []string{verifyingProtocol, protocol}
-		}
-		return c, nil
+		return newTLS(cfg.Secret, cfg.SecondarySecret, cfg.TLS)
 	}, cfg.TLS.paths()...)
 	if err != nil {
 		return nil, err
@@ -186,9 +177,9 @@ func newNetwork(cfg Config) (*Network, error) {
 // greeting returns a greeting with the local node's current IDs.
 func (n *Network) greeting() greeting { return greeting{cluster: n.cfg.Cluster(), id: n.cfg.ID} }
 
-// verify calls [Config.Verify] if both ends of c support it.
+// verify calls [Config.Verify], if it is set.
 func (n *Network) verify(c *tls.Conn, remote entity.NodeID) error {
-	if c.ConnectionState().NegotiatedProtocol != verifyingProtocol {
+	if n.cfg.Verify == nil {
 		return nil
 	}
 	return n.cfg.Verify(c, remote)

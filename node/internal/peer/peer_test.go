@@ -555,17 +555,11 @@ func TestSecretIsNotLogged(t *testing.T) {
 	})
 }
 
-func TestVerifyRunsOnlyIfBothEndsSupportIt(t *testing.T) {
+func TestVerifyRejectsAConnection(t *testing.T) {
 	cfg, rejected := config("new"), errors.New("rejected")
 	cfg.Verify = func(io.ReadWriter, entity.NodeID) error { return rejected }
-	old, current := start(t, config("old")), start(t, cfg)
-	echo(t, old, StreamRPC)
+	current := start(t, cfg)
 	echo(t, current, StreamRPC)
-	for from, to := range map[*Network]*Network{old: current, current: old} {
-		if _, err := exchange(t.Context(), from, to, StreamRPC, "hello"); err != nil {
-			t.Errorf("dial from the %s node: %v", from.cfg.ID, err)
-		}
-	}
 	expectDialError(t, current, current.Addr().String(), StreamRPC, rejected)
 	awaitRejected(t, current, Broken, 1)
 }

@@ -19,10 +19,7 @@ import (
 
 // protocol is the ALPN identifier of the peer protocol. Nodes with different protocol versions
 // reject each other during the TLS handshake.
-const protocol = "trellis/3"
-
-// verifyingProtocol is like protocol, but its handshake ends with [Config.Verify].
-const verifyingProtocol = "trellis/4"
+const protocol = "trellis/4"
 
 // authorityName is the name of the cluster's certificate authority. It is also the host name in
 // every node certificate, because node addresses can change.

@@ -126,8 +126,6 @@ func (s *survey) checkNodes(plan *RepairPlan, group []entity.NodeID) (obstacles 
 			plan.Removes = append(plan.Removes, id)
 		case !responded && slices.Contains(group, id):
 			silent = append(silent, string(id))
-		case responded && !r.SupportsOptions && (s.opts.Keep != "" || s.placement.Partition == entity.System):
-			obstacle("node %s has an older release; upgrade it first", id)
 		}
 	}
 	if len(silent) > 0 {
@@ -339,7 +337,7 @@ func (s *survey) reasonToKeep(id entity.NodeID, index uint64) string {
 		}
 	}
 	for _, other := range s.rank() {
-		// The term is unknown if the log is truncated there, or the node runs release 0.4.0.
+		// The term is unknown if the log is truncated there.
 		term := other.Terms.At(index)
 		mayHave := other.LastIndex >= index && (term == 0 || term == own.Terms.At(index))
 		if other.Node != id && mayHave && other.mayHaveApplied(index) {

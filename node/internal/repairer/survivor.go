@@ -36,7 +36,7 @@ type Survivor struct {
 	RepairError  string           `json:"repairError,omitempty" doc:"reason why that repair failed"`
 	Discarded    string           `json:"discarded,omitempty" doc:"file with the log entries that the repair which created this replica discarded"`
 
-	SupportsOptions bool `json:"supportsOptions,omitempty" doc:"false for a node of release 0.3, which cannot take part in all repairs"`
+	SupportsOptions bool `json:"supportsOptions,omitempty" doc:"always true; a node of release 0.5 requires it"`
 	Leads           bool `json:"leads,omitempty" doc:"whether the replica is the leader"`
 	Rebuilding      bool `json:"rebuilding,omitempty" doc:"whether the node is rebuilding the partition"`
 

@@ -7,7 +7,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -178,23 +177,6 @@ func (r *Replica) startTerm(term uint64) error {
 	}
 	return r.waitApplied(wait, r.respondedIndex.Load())
 }
-
-// admitCommands is the [guard] of the replica's queue.
-func (r *Replica) admitCommands(commands [][]byte) (raftfsm.Admission, error) {
-	term := r.readableTerm.Load()
-	admission := r.buildGuard.Admit(commands)
-	// The admission is valid only if the state machine had applied the entries of all earlier
-	// leaders. A command can stay queued while this replica loses and regains leadership.
-	if term != r.raft.CurrentTerm() && slices.ContainsFunc(commands, isForApplication) {
-		return raftfsm.Admission{}, wrapRaftError(raft.ErrNotLeader)
-	}
-	if admission.Rejection != nil {
-		r.cfg.Metrics.buildLimited.Inc()
-	}
-	return admission, nil
-}
-
-func isForApplication(encoded []byte) bool { return command.OriginOf(encoded).App >= entity.FirstApp }
 
 // TransferLeadership transfers leadership to another voter. It does nothing if this replica is not
 // the leader or is the only voter.

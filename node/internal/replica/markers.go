@@ -4,13 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/hashicorp/raft"
 
-	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
@@ -86,45 +84,4 @@ func (r *Replica) MarkerDue(now time.Time) bool {
 	}
 	return r.entries.appended.Load()-r.markedBytes.Load() >= r.cfg.MarkerLogBytes ||
 		now.UnixNano()-r.markedAt.Load() >= int64(r.cfg.MarkerMaxAge)
-}
-
-// DiscardOldEntries truncates the log so that this replica neither applies nor sends commands from
-// before the given protocol version again. Otherwise, a quiet partition would keep them among its
-// trailing entries indefinitely, and no later release could drop their rules. Entries that are not
-// archived yet are deleted after their upload.
-//
-// The truncation can be postponed like [Replica.Mark], so the caller must call DiscardOldEntries
-// periodically. Once it has succeeded for a version, it does nothing.
-func (r *Replica) DiscardOldEntries(protocol uint32) error {
-	if r.discardedBefore.Load() >= protocol || !r.Ready() || !r.spoolers.enter() {
-		return nil
-	}
-	defer r.spoolers.running.Done()
-	return r.snaps.Mark(func() error {
-		applied := r.machine.Applied()
-		if err := r.markNow(); err != nil {
-			return err
-		}
-		if r.markedIndex.Load() < applied {
-			return nil
-		}
-		err := r.store.TrimTrailing(r.cfg.TrailingEntries, func(e *raft.Log) bool { return predates(e, protocol) })
-		if err != nil {
-			return fmt.Errorf("partition %d: discard log entries before protocol %d: %w", r.cfg.Partition, protocol, err)
-		}
-		r.discardedBefore.Store(protocol)
-		return nil
-	})
-}
-
-// predates reports whether an applied entry has a command from before the given protocol version.
-// TermStart has no version, because it has no effect.
-func predates(e *raft.Log, protocol uint32) bool {
-	if e.Type != raft.LogCommand {
-		return false
-	}
-	cmds, err := command.DecodeEntry(e.Data) // Only an entry that an earlier release applied can fail.
-	return err != nil || slices.ContainsFunc(cmds, func(c command.Command) bool {
-		return c.Protocol < protocol && c.Kind() != command.KindTermStart
-	})
 }

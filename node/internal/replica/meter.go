@@ -18,8 +18,7 @@ type Metrics struct {
 	ReadIndexRequests prometheus.Counter // number of read index requests sent to a remote leader
 	QuorumChecks      prometheus.Counter // number of rounds in which the leader confirmed its term with a quorum
 
-	failures     *prometheus.CounterVec
-	buildLimited prometheus.Counter
+	failures *prometheus.CounterVec
 
 	logSync, apply, queueWait, proposal, readIndex metrics.Timer
 }
@@ -33,7 +32,6 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 	}
 	return &Metrics{
 		failures:          failures,
-		buildLimited:      metrics.Counter(reg, "trellis_build_limited_writes_total", "Number of writes that the leader rejected because they would have changed too many index entries during a deployment's build."),
 		ReadIndexRequests: metrics.Counter(reg, "trellis_read_index_requests_total", "Number of read index requests sent to a leader on another node. Concurrent reads share one request."),
 		QuorumChecks:      metrics.Counter(reg, "trellis_read_index_confirmations_total", "Number of rounds in which the leader confirmed its term with a quorum. Concurrent reads share one round."),
 		logSync:           timer("trellis_log_sync_duration_seconds", "Time until appended log entries are known to be durable on this node. On a leader, this includes the time until they are committed. An increase on all nodes indicates slow disks, which delay every write."),
@@ -176,11 +174,6 @@ func (r *Replica) awaitDurable() error {
 // admitLarge implements [raftfsm.Config.AdmitLarge].
 func (r *Replica) admitLarge() (release func()) {
 	defer r.fsm.stopClock()()
-	return r.acquireLargeApply()
-}
-
-// acquireLargeApply blocks until it has acquired [Config.LargeApplies].
-func (r *Replica) acquireLargeApply() (release func()) {
 	r.cfg.LargeApplies <- struct{}{}
 	return func() { <-r.cfg.LargeApplies }
 }

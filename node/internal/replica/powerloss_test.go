@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/internal/testutil/testscale"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node/nodetest"
@@ -208,7 +209,7 @@ func (w *writers) write(ctx context.Context) {
 		// Cancel the proposal if the replica is closed, because a closed replica never responds.
 		unregister := context.AfterFunc(r.ctx, cancel)
 		out, err := r.Propose(ctx, command.AppendCommand(nil, &command.Command{
-			Request: command.RequestID(id), Time: 1000, App: app, Protocol: entity.Protocol, Budget: command.DefaultBudget, Op: command.CreateEntities{
+			Request: command.RequestID(id), Time: 1000, App: app, Protocol: protocol.Newest, Budget: command.DefaultBudget, Op: command.CreateEntities{
 				Rules: command.Rules{Collection: "things", Type: "thing"},
 				Items: []command.NewEntity{{ID: id, Created: 1000, JSON: []byte(`{}`)}},
 			},

@@ -13,7 +13,6 @@ import (
 
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/work"
-	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -64,17 +63,12 @@ type applier interface {
 	Apply(cmd []byte, timeout time.Duration) raft.ApplyFuture
 }
 
-// guard decides which of the encoded commands of the next log entry may be proposed. After an
-// error, none may. It is called only when all earlier entries have completed.
-type guard func(commands [][]byte) (raftfsm.Admission, error)
-
 // queue batches commands into log entries. It has no size limit of its own, because it holds only
 // commands whose callers are waiting and have paid for the memory. Call close to stop its
 // goroutines.
 type queue struct {
 	raft         applier
 	organization func(entity.AppID) entity.ID // see [Config.Organization]
-	guard        guard
 	scheduler    *scheduler
 	inFlight     chan struct{}
 	newest       atomic.Pointer[inFlightEntry]
@@ -106,10 +100,9 @@ func newQueue(cfg *Config, respondEarly func(*raft.Log, []command.Outcome) bool,
 	}
 }
 
-// start starts the goroutine that proposes queued commands to r, as far as g admits them.
-func (q *queue) start(r applier, g guard) {
+// start starts the goroutine that proposes queued commands to r.
+func (q *queue) start(r applier) {
 	q.raft = r
-	q.guard = g
 	go q.run()
 }
 
@@ -248,8 +241,7 @@ func (q *queue) acquireSlot() bool {
 // inFlightEntry is a log entry that has been submitted to Raft.
 type inFlightEntry struct {
 	entry        []byte
-	batch        []*Proposal // includes the proposals that the admission has left out of the entry
-	admission    raftfsm.Admission
+	batch        []*Proposal
 	sent         time.Time
 	slotReleased atomic.Bool // whether the entry's slot in queue.inFlight has been released
 	responded    atomic.Bool
@@ -265,14 +257,8 @@ func (q *queue) send(batch []*Proposal) {
 		}
 		q.metrics.queueWait.Observe(now.Sub(p.enqueuedAt))
 	}
-	admission, err := q.guard(encoded)
-	f := &inFlightEntry{batch: batch, admission: admission, sent: now}
-	if err != nil || admission.Admitted == 0 {
-		q.complete(f, nil, err)
-		q.releaseSlot(f)
-		return
-	}
-	f.entry = command.AppendEncoded(make([]byte, 0, size+8*len(batch)+16), encoded[:admission.Admitted])
+	f := &inFlightEntry{batch: batch, sent: now}
+	f.entry = command.AppendEncoded(make([]byte, 0, size+8*len(batch)+16), encoded)
 	q.newest.Store(f)
 	q.batchDelay.recordSent(len(batch), now)
 	future := q.raft.Apply(f.entry, enqueueTimeout)
@@ -346,13 +332,11 @@ func (q *queue) complete(f *inFlightEntry, outcomes []command.Outcome, err error
 		return
 	}
 	q.newest.CompareAndSwap(f, nil) // An idle queue must not keep its last entry in memory.
-	if err == nil && len(outcomes) != f.admission.Admitted {
-		err = fault.New(fault.Uncaught, "state machine returned %d results for %d commands", len(outcomes), f.admission.Admitted)
+	if err == nil && len(outcomes) != len(f.batch) {
+		err = fault.New(fault.Uncaught, "state machine returned %d results for %d commands", len(outcomes), len(f.batch))
 	}
 	now := time.Now()
-	if err == nil {
-		outcomes = f.allOutcomes(outcomes)
-	} else {
+	if err != nil {
 		outcomes = nil
 	}
 	open := q.scheduler.finish(f.batch, outcomes, f.sent, now)
@@ -360,8 +344,6 @@ func (q *queue) complete(f *inFlightEntry, outcomes []command.Outcome, err error
 		switch {
 		case err != nil:
 			q.respond(p, result{err: err})
-		case f.admission.Rejects(i):
-			q.respond(p, result{err: f.admission.Rejection})
 		case !outcomes[i].Deferred:
 			q.metrics.proposal.Observe(now.Sub(p.enqueuedAt))
 			detach(&outcomes[i], len(p.data), len(f.entry))
@@ -372,20 +354,6 @@ func (q *queue) complete(f *inFlightEntry, outcomes []command.Outcome, err error
 			q.scheduler.wake()
 		}
 	}
-}
-
-// allOutcomes extends the outcomes of the entry's commands to one for each proposal. The proposals
-// that were neither admitted nor rejected are deferred. The outcomes include the work that the
-// state machine has not charged, so that the scheduler and the proposers account for it.
-func (f *inFlightEntry) allOutcomes(applied []command.Outcome) []command.Outcome {
-	outcomes := applied
-	for i := len(applied); i < len(f.batch); i++ {
-		outcomes = append(outcomes, command.Outcome{Deferred: !f.admission.Rejects(i)})
-	}
-	for i, uncharged := range f.admission.Uncharged {
-		outcomes[i].Work += uncharged
-	}
-	return outcomes
 }
 
 // detach copies the entities of an outcome that may point into a log entry much larger than their

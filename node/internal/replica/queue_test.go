@@ -17,7 +17,6 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node/simtest"
-	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -89,9 +88,7 @@ func testQueue(r applier, change func(*Config)) *queue {
 		change(&cfg)
 	}
 	q := newQueue(&cfg, func(*raft.Log, []command.Outcome) bool { return true }, func() time.Duration { return maxBatchDelay })
-	q.start(r, func(commands [][]byte) (raftfsm.Admission, error) {
-		return raftfsm.Admission{Admitted: len(commands)}, nil
-	})
+	q.start(r)
 	return q
 }
 
@@ -338,52 +335,5 @@ func TestOutcomeDoesNotKeepSharedEntry(t *testing.T) {
 	detach(&out, 200, len(entry))
 	if got := out.Entities[0].JSON; len(got) != 100 || &got[0] == &entry[0] {
 		t.Error("the entity was not copied")
-	}
-}
-
-// TestGuardRejectsAndDefersCommands uses a guard that admits at most two commands at a time, and
-// rejects those whose time is a multiple of five.
-func TestGuardRejectsAndDefersCommands(t *testing.T) {
-	r := &fakeRaft{gate: make(chan struct{})}
-	close(r.gate)
-	cfg := Config{EntryCommands: 256, EntryBytes: 1 << 20, Metrics: NewMetrics(nil), Permits: NewPermits(1)}
-	q := newQueue(&cfg, func(*raft.Log, []command.Outcome) bool { return true }, func() time.Duration { return maxBatchDelay })
-	q.start(r, func(commands [][]byte) (raftfsm.Admission, error) {
-		cmds, err := command.DecodeEntry(command.AppendEncoded(nil, commands))
-		var admission raftfsm.Admission
-		for _, cmd := range cmds[:min(2, len(cmds))] {
-			admission.Uncharged = append(admission.Uncharged, 7)
-			if cmd.Time%5 == 0 {
-				admission.Rejection = command.ErrBuildLimit
-				break
-			}
-			admission.Admitted++
-		}
-		return admission, err
-	})
-	defer q.close()
-	var wg sync.WaitGroup
-	for i := range int64(100) {
-		wg.Go(func() {
-			out, err := q.propose(t.Context(), encoded(i))
-			if i%5 == 0 {
-				if !errors.Is(err, command.ErrBuildLimit) {
-					t.Errorf("command %d: got %v, want the guard's rejection", i, err)
-				}
-			} else if err != nil || out.Created != (i%2 == 1) || out.Work != 7 {
-				t.Errorf("command %d: got %+v and %v, want its outcome with the uncharged work", i, out, err)
-			}
-		})
-	}
-	wg.Wait()
-	sent := 0
-	for _, size := range r.sizes() {
-		sent += size
-		if size > 2 {
-			t.Errorf("an entry has %d commands, want at most 2", size)
-		}
-	}
-	if sent != 80 {
-		t.Errorf("%d commands were sent, want 80", sent)
 	}
 }

@@ -148,7 +148,6 @@ type Replica struct {
 	log *slog.Logger
 
 	machine      *raftfsm.Machine
-	buildGuard   *raftfsm.BuildGuard
 	store        *raftlog.Store
 	entries      *meteredLog
 	fsm          *meteredMachine
@@ -179,11 +178,10 @@ type Replica struct {
 	caughtUpIndex      atomic.Uint64          // commit index at which all servers were last observed to be caught up
 	leader             atomic.Pointer[Leader] // never nil
 
-	markedBytes atomic.Uint64 // total bytes appended to the log as of the last marker (log truncation point)
-	markedIndex atomic.Uint64
-	markedAt    atomic.Int64 // time of the last marker (log truncation point), in Unix nanoseconds
-	// discardedBefore is the last protocol version for which DiscardOldEntries has succeeded.
-	discardedBefore atomic.Uint32
+	markedBytes     atomic.Uint64 // total bytes appended to the log as of the last marker (log truncation point)
+	markedIndex     atomic.Uint64
+	markedAt        atomic.Int64 // time of the last marker (log truncation point), in Unix nanoseconds
+	hasNoOldEntries atomic.Bool  // whether DiscardOldEntries has succeeded
 
 	failure     atomic.Pointer[Failure]
 	failedSince time.Time // time since which a failed replica has had no leader; set before failure
@@ -285,8 +283,7 @@ func Open(cfg Config, bootstrap []raft.Server) (*Replica, error) {
 		return nil, fmt.Errorf("open replica of partition %d: %w", p, errors.Join(err, r.trans.Close()))
 	}
 	r.markedAt.Store(time.Now().UnixNano())
-	r.buildGuard = raftfsm.NewBuildGuard(r.machine, r.acquireLargeApply)
-	r.queue.start(r.raft, r.admitCommands)
+	r.queue.start(r.raft)
 	r.startWatchers()
 	r.running.Go(r.commitPollLoop)
 	r.running.Go(r.paceHeartbeats)

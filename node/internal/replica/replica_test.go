@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/internal/testutil/leaktest"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node/internal/peer"
@@ -241,7 +242,7 @@ func (g *group) leader() (at int) {
 // create proposes the creation of an entity on replica i.
 func (g *group) create(i int) error {
 	out, err := g.replicas[i].Propose(g.Context(), command.AppendCommand(nil, &command.Command{
-		Request: command.RequestID(entity.NewID()), Time: 1000, App: app, Protocol: entity.Protocol, Budget: command.DefaultBudget, Op: command.CreateEntities{
+		Request: command.RequestID(entity.NewID()), Time: 1000, App: app, Protocol: protocol.Newest, Budget: command.DefaultBudget, Op: command.CreateEntities{
 			Rules: command.Rules{Collection: "things", Type: "thing"},
 			Items: []command.NewEntity{{ID: entity.NewID(), Created: 1000, JSON: []byte(`{}`)}},
 		},

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -83,7 +84,7 @@ func simulatedNode(t *testing.T, partitions int) []*queue {
 
 func simulatedCommand(origin command.Origin, cost work.Units, size int) []byte {
 	return command.AppendCommand(nil, &command.Command{
-		Protocol: entity.Protocol, Budget: fullWork, Time: int64(cost), App: origin.App, Source: origin.Source,
+		Protocol: protocol.Newest, Budget: fullWork, Time: int64(cost), App: origin.App, Source: origin.Source,
 		By: command.Caller{SubjectToRules: true, User: origin.User},
 		Op: command.CreateEntities{Items: []command.NewEntity{{JSON: make([]byte, size)}}},
 	})

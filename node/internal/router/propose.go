@@ -60,8 +60,7 @@ const (
 	maxRetryDelay = 100 * time.Millisecond
 )
 
-// throttledDelay is the mean delay before a throttled command is retried. A leader of release 0.3
-// charges each attempt to the client, which a shorter delay could keep throttled indefinitely.
+// throttledDelay is the mean delay before a throttled command is retried.
 const throttledDelay = 2 * time.Second
 
 // minBusyWait is the time for which an attempt must go without a response to show that the leader
@@ -102,10 +101,8 @@ func (rt *Router) encodeAndPropose(ctx context.Context, p entity.Partition, cmd 
 	if cmd.MinProtocol() > cmd.Protocol {
 		return command.Outcome{}, fault.New(fault.NotImplemented, "operation not supported until all nodes are upgraded")
 	}
-	if cmd.HasNewSyntax() {
-		if err := entity.CheckNewSyntax(cmd.Protocol); err != nil {
-			return command.Outcome{}, err
-		}
+	if err := checkOldProtocol(&cmd); err != nil {
+		return command.Outcome{}, err
 	}
 	if !cmd.By.SubjectToRules && cmd.OnBehalfOf.Kind == 0 {
 		cmd.OnBehalfOf.Kind = command.ActorServer

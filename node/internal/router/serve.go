@@ -1,6 +1,7 @@
 package router
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -38,7 +39,7 @@ func (rt *Router) ServePropose(ctx context.Context, list []rpc.Proposal) []rpc.P
 			results[i] = rt.notLeaderResult(r)
 			continue
 		}
-		results[i].Fault = rt.cfg.Disk.CheckProposal(r, list[i].Data)
+		results[i].Fault = cmp.Or(checkForwardedProtocol(list[i].Data), rt.cfg.Disk.CheckProposal(r, list[i].Data))
 		if results[i].Fault != nil {
 			continue
 		}

@@ -60,14 +60,11 @@ type Bootstrap struct {
 	Nodes   []entity.NodeID `json:"Nodes"` // IDs of the initial nodes, in ascending order
 }
 
-// Digest requests the state hash of a replica, computed after the replica has applied the log up to
-// MinIndex.
+// Digest requests the state hash of a replica at a committed Checksum command. The response is
+// empty while the replica is still hashing.
 type Digest struct {
 	Partition entity.Partition `json:"Partition"`
-	MinIndex  uint64           `json:"Least"`
-	// Checksum replaces MinIndex with the ID of a committed Checksum command. The response is empty
-	// while the replica is still hashing. Only a starting node of release 0.3 omits it.
-	Checksum entity.ID `json:"Checksum,omitzero"`
+	Checksum  entity.ID        `json:"Checksum"`
 }
 
 // Survey requests a description of a replica for the repair of its partition.

@@ -32,13 +32,13 @@ type Report struct {
 	Partitions []replica.Status `json:"partitions"`
 	// Archive describes the log archives of the partitions that the node leads, if it archives logs.
 	Archive []archiver.Status `json:"archive,omitempty"`
-	// Keys is nil while the node is starting, and in releases before 0.3.
+	// Keys is nil while the node is starting.
 	Keys *KeyReport `json:"keys,omitempty"`
 	// Space is nil if the node cannot measure its free disk space.
 	Space *diskspace.Space `json:"space,omitempty"`
 	Loads load.Loads       `json:"loads,omitempty"` // measurements of the local replicas
 	// Unreachable lists the nodes that are alive according to gossip, but whose cluster ports do not
-	// respond to this node. Releases before 0.2.1 omit it.
+	// respond to this node.
 	Unreachable []entity.NodeID `json:"unreachable,omitempty"`
 	// DiskFaults holds the rejections of other members that this node has observed.
 	DiskFaults map[entity.NodeID]datadir.DiskFault `json:"diskFaults,omitempty"`
@@ -52,7 +52,6 @@ type Report struct {
 	DiskLatency time.Duration `json:"diskLatency,omitempty"`
 	SlowDisk    bool          `json:"slowDisk,omitempty"` // whether DiskLatency counts as slow
 
-	// Releases before 0.4 omit the following fields.
 	NotServing      string        `json:"notServing,omitempty"`      // reason why Serving is false
 	SchedulingDelay time.Duration `json:"schedulingDelay,omitempty"` // see [load.Tracker.SchedulingDelay]
 	Time            int64         `json:"time,omitempty"`            // wall clock, in Unix milliseconds

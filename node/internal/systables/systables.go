@@ -5,7 +5,6 @@
 package systables
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -92,10 +93,27 @@ func (t *Reader) StartupCluster() entity.Cluster { return t.startupCluster }
 func (t *Reader) SetStartupCluster(cluster entity.Cluster) { t.startupCluster = cluster }
 
 // Protocol returns the protocol version that the cluster uses, as far as this node knows.
-func (t *Reader) Protocol() uint32 { return cmp.Or(t.protocol.Load(), entity.OldestProtocol) }
+func (t *Reader) Protocol() uint32 { return max(t.protocol.Load(), protocol.Oldest) }
 
-// SetProtocol sets the result of [Reader.Protocol] to a version that [Reader.Members] has returned.
-func (t *Reader) SetProtocol(version uint32) { t.protocol.Store(version) }
+// SetProtocol raises the result of [Reader.Protocol] to a version that [Reader.Members] has
+// returned.
+func (t *Reader) SetProtocol(version uint32) {
+	for known := t.protocol.Load(); version > known; known = t.protocol.Load() {
+		t.protocol.CompareAndSwap(known, version)
+	}
+}
+
+// ErrOldProtocol reports that the cluster has not completed an upgrade with a full stop.
+var ErrOldProtocol = fault.New(fault.NoQuorum, "the cluster is being upgraded by more than one release; "+
+	"stop all nodes that run the old version, and start a majority with the new one")
+
+// CheckProtocol returns [ErrOldProtocol] until the cluster uses at least [protocol.OldestPeer].
+func (t *Reader) CheckProtocol() error {
+	if t.Protocol() < protocol.OldestPeer {
+		return ErrOldProtocol
+	}
+	return nil
+}
 
 // Paused reports whether the cluster has been restored and not yet resumed. A paused cluster must
 // not affect other systems, because the original cluster may still be running.

@@ -171,17 +171,12 @@ func (v *Verifier) fetchDigest(ctx context.Context, from entity.NodeID, q rpc.Di
 }
 
 // ServeDigest returns the state hash of a local replica, or a zero value if it is not ready yet.
-func (v *Verifier) ServeDigest(ctx context.Context, q rpc.Digest) (_ ReplicaDigest, err error) {
+func (v *Verifier) ServeDigest(ctx context.Context, q rpc.Digest) (ReplicaDigest, error) {
 	r := v.cfg.Replicas.Running(q.Partition)
 	if r == nil {
 		return ReplicaDigest{}, fault.New(fault.NoReplica, "replica of partition %d has stopped or is not open yet", q.Partition)
 	}
-	d, done := storage.Digest{}, true
-	if !q.Checksum.IsZero() {
-		d, done, err = r.Checksum(ctx, q.Checksum)
-	} else if err = r.Machine().WaitApplied(ctx, q.MinIndex); err == nil {
-		d, err = v.cfg.Store.State().Digest(ctx, q.Partition)
-	}
+	d, done, err := r.Checksum(ctx, q.Checksum)
 	if err != nil {
 		return ReplicaDigest{}, err
 	}

@@ -9,12 +9,13 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // Entry encodes a log entry in which the commands have the form of the current protocol.
-func Entry(cmds ...command.Command) []byte { return EntryAt(entity.Protocol, cmds...) }
+func Entry(cmds ...command.Command) []byte { return EntryAt(protocol.Newest, cmds...) }
 
 // EntryAt is like [Entry] for the given protocol.
 func EntryAt(protocol uint32, cmds ...command.Command) []byte {

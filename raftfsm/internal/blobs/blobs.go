@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -57,7 +58,7 @@ func Begin(tx *txn.Tx, op *command.BeginBlob) (txn.Result, error) {
 		return txn.Result{}, err
 	}
 	Put(tx, op.Blob, &b)
-	if tx.Protocol >= 14 {
+	if tx.Has(protocol.UserUsage) {
 		tx.Ledger.ChargeReservation(tx.App, op.Blob, tx.Calls.Cause.User, b.Usage())
 	}
 	return txn.Result{}, ScheduleDrop(tx, op.Blob, op.Expires)

@@ -2,6 +2,7 @@ package blobs
 
 import (
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -304,7 +305,7 @@ func DeleteUpload(tx *txn.Tx, op *command.DeleteUpload) (txn.Result, error) {
 // DeleteUploadsOf deletes the unfinished uploads of a deleted or suspended user, of which there are
 // at most about [entity.MaxUploads].
 func DeleteUploadsOf(tx *txn.Tx, user entity.ID) error {
-	if tx.Protocol < 14 {
+	if !tx.Has(protocol.ResumableUploads) {
 		return nil
 	}
 	var unfinished []entity.ID

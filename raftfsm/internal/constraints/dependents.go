@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -37,7 +38,7 @@ func (k *Checker) checkStillMatches(c *catalog.Collection, old, next *entity.Ent
 		return nil
 	}
 	self := old.Seq // [Checker.CheckReferences] checks the entity's reference to itself.
-	if k.tx.Protocol < 14 {
+	if !k.tx.Has(protocol.SelfReferences) {
 		self = 0
 	}
 	found, err := k.hasDependent(c, old.ID, source, r, self)
@@ -148,7 +149,7 @@ func (k *Checker) CheckDependents(c *catalog.Collection, e *entity.Entity) (depe
 
 // isCreatorCascade reports whether r is a [model.CreatorCascade] that no deletion may follow.
 func (k *Checker) isCreatorCascade(source *catalog.Collection, r *model.Reference) bool {
-	return k.tx.Protocol >= 14 && model.CreatorCascade(source.Name, &source.Settings) == r.Name
+	return k.tx.Has(protocol.NoCreatorCascade) && model.CreatorCascade(source.Name, &source.Settings) == r.Name
 }
 
 // checkCreatedAccounts rejects the deletion of an account that other accounts refer to with the

@@ -6,6 +6,7 @@ import (
 
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -174,7 +175,7 @@ func (k *Checker) ChangedInvalidKey(c *catalog.Collection, old, next *entity.Ent
 // CheckKeyIntegers rejects an entity that has an integer beyond 64 bits in a unique key, because
 // the key would confuse it with its neighbors. Protocol 13 has no such check.
 func (k *Checker) CheckKeyIntegers(c *catalog.Collection, key *entity.Constraint, e *entity.Entity) error {
-	if k.tx.Protocol < 14 {
+	if !k.tx.Has(protocol.ExactIntegers) {
 		return nil
 	}
 	values, err := k.tx.PropertyValues(e.JSON, key.Properties...)

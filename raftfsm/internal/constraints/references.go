@@ -6,6 +6,7 @@ import (
 
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/account/stored"
@@ -87,7 +88,7 @@ func (k *Checker) checkReference(c *catalog.Collection, old, next *entity.Entity
 	for _, id := range ids {
 		isSelf := id == next.ID && r.Collection == c.Name && r.MemberOf == ""
 		switch {
-		case isSelf && k.tx.Protocol >= 14:
+		case isSelf && k.tx.Has(protocol.SelfReferences):
 			err = k.checkSelf(r, id, values[1:], allowSelf && old == nil)
 		case isSelf && allowSelf: // Protocol 13 does not check the matched properties.
 		default:

@@ -2,6 +2,7 @@ package constraints
 
 import (
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
@@ -19,7 +20,7 @@ import (
 // without an admin.
 func (k *Checker) checkDescendants(c *catalog.Collection, e *entity.Entity) error {
 	amount := k.tx.Budget.Amount()
-	if k.tx.Protocol < 14 {
+	if !k.tx.Has(protocol.RestrictionBudget) {
 		return k.newRestrictWalk(e, amount*3/4).walkDown(c, e)
 	}
 	return k.tx.Budget.With(work.Restrictions, func() error {

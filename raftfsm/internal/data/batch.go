@@ -2,6 +2,7 @@ package data
 
 import (
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/raftfsm/internal/verdicts"
@@ -83,7 +84,7 @@ func (b *batchRun) apply(op command.Op) (txn.Result, error) {
 // missingAddTarget returns the UUID of an increment that err has rejected, if
 // [write.Policy.SkipMissingIncrements] applies to it. The operation has then written nothing.
 func (b *batchRun) missingAddTarget(op command.Op, err error) (id entity.ID, ok bool) {
-	if !b.tx.policy.SkipMissingIncrements || b.tx.Protocol < 14 {
+	if !b.tx.policy.SkipMissingIncrements || !b.tx.Has(protocol.SkippedIncrements) {
 		return id, false
 	}
 	cause := command.RejectionCause(err)

@@ -7,6 +7,7 @@ import (
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -182,7 +183,7 @@ func (s *cascadeStep) process(seq entity.Seq) error {
 func (s *cascadeStep) deletedTargets(targets []entity.ID) (map[entity.ID]bool, error) {
 	tx := s.tx
 	deleted := map[entity.ID]bool{s.part.Deleted: true}
-	if tx.Protocol < 14 || len(targets) == 1 {
+	if !tx.Has(protocol.SharedCascades) || len(targets) == 1 {
 		return deleted, nil
 	}
 	queue := tables.Cascades.In(tx.App).Of(s.part.Collection)

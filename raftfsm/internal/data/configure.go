@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/rule"
@@ -188,7 +189,7 @@ func completeModel(tx *Tx, c *catalog.Collection, next *entity.Settings, origin 
 	next.Plan.Words = model.PlannedWords(m)
 	for i := range next.Plan.Constraints {
 		k := &next.Plan.Constraints[i]
-		k.ListsExempt = k.Kind == entity.KeyConstraint && tx.Protocol >= 14
+		k.ListsExempt = k.Kind == entity.KeyConstraint && tx.Has(protocol.ExemptLists)
 		if at := slices.IndexFunc(c.Settings.Plan.Constraints, func(o entity.Constraint) bool { return k.Same(&o) }); at >= 0 {
 			k.Number = c.Settings.Plan.Constraints[at].Number
 			k.AllScripts = c.Settings.Plan.Constraints[at].AllScripts
@@ -201,7 +202,7 @@ func completeModel(tx *Tx, c *catalog.Collection, next *entity.Settings, origin 
 		next.Composites++
 		k.Number = next.Composites
 		k.AllScripts = k.Kind == entity.SearchConstraint
-		k.Symbols = k.Kind == entity.SearchConstraint && tx.Protocol >= 14
+		k.Symbols = k.Kind == entity.SearchConstraint && tx.Has(protocol.SearchSymbols)
 	}
 	for _, k := range c.Settings.Plan.Constraints {
 		if k.Kind == entity.LookupConstraint { // Only [linkLookups] changes these.
@@ -229,7 +230,7 @@ func completeModel(tx *Tx, c *catalog.Collection, next *entity.Settings, origin 
 // checkConstants rejects changed defaults or a changed stamp with an integer that no write could
 // store. It accepts imported settings, so that every export can be restored.
 func checkConstants(tx *Tx, c *catalog.Collection, next *entity.Settings) error {
-	if tx.Protocol < 14 || next.UpdatedBy == importAuthor {
+	if !tx.Has(protocol.ExactIntegers) || next.UpdatedBy == importAuthor {
 		return nil
 	}
 	for _, s := range []struct{ name, before, after string }{
@@ -246,7 +247,7 @@ func checkConstants(tx *Tx, c *catalog.Collection, next *entity.Settings) error 
 
 // checkCreatorCascade rejects declared settings that add a [model.CreatorCascade].
 func checkCreatorCascade(tx *Tx, c *catalog.Collection, next *entity.Settings, origin settingsOrigin) error {
-	if tx.Protocol < 14 || origin != declared {
+	if !tx.Has(protocol.NoCreatorCascade) || origin != declared {
 		return nil
 	}
 	name := model.CreatorCascade(c.Name, next)

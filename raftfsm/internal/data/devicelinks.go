@@ -6,6 +6,7 @@ import (
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/edges"
@@ -74,7 +75,7 @@ func dropDeviceLinks(tx *Tx, links *entity.DeviceLinks) (done bool, err error) {
 // the link's user. An update that sets no push token leaves an existing link with its session,
 // unless that has expired, because the user may be editing that device from another one.
 func bindLink(tx *Tx, op *command.Connect, link *edges.Edge, user entity.ID, isNew bool) error {
-	if tx.Protocol < entity.PushProtocol {
+	if !tx.Has(protocol.SessionLinks) {
 		return nil
 	}
 	ended, err := storage.HasLinkEnded(tx.Batch, tx.App, link.Stored())
@@ -125,7 +126,7 @@ func hasExpiredSession(tx *Tx, link *edges.Edge) (bool, error) {
 
 // checkNoOtherUser rejects the import of a link to a device that belongs to someone else.
 func checkNoOtherUser(tx *Tx, user entity.End, verb entity.VerbID, device entity.End) error {
-	if tx.Protocol < entity.PushProtocol {
+	if !tx.Has(protocol.SessionLinks) {
 		return nil
 	}
 	holder, found, err := tx.edges.NewestSource(device, verb)

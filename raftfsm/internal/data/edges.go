@@ -5,6 +5,7 @@ import (
 
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -66,7 +67,7 @@ func addConnection(tx *Tx, op *command.Connect, imported *command.ImportEdge) (t
 		}
 	}
 	returned := &res.Entities[0]
-	if !isImport && tx.Protocol >= 14 { // The slice of an import leaves enough budget.
+	if !isImport && tx.Has(protocol.AffordedEdgeFlags) { // The slice of an import leaves enough budget.
 		cost := edgeFlagCost(sourceSize, source.HasOut) + edgeFlagCost(len(returned.JSON), returned.HasIn)
 		if err := tx.Afford(cost); err != nil {
 			return txn.Result{}, err

@@ -8,10 +8,6 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// distinctFileDates is the first protocol in which consecutive files of an entity have times in
-// different seconds, so that an HTTP date identifies one of them.
-const distinctFileDates = 15
-
 const (
 	fileTime        = "last-modified"
 	millisPerSecond = 1000

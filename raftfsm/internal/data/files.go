@@ -3,6 +3,7 @@ package data
 import (
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/blobs"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
@@ -22,7 +23,7 @@ func AttachBlob(tx *Tx, op *command.AttachBlob) (txn.Result, error) {
 	if err != nil {
 		return txn.Result{}, err
 	}
-	if !op.Blob.IsZero() && tx.Protocol >= distinctFileDates {
+	if !op.Blob.IsZero() && tx.Has(protocol.DistinctFileDates) {
 		if err := advanceFileDate(tx, &op.Change); err != nil {
 			return txn.Result{}, err
 		}

@@ -10,7 +10,7 @@ import (
 )
 
 // listGuestRead updates [entity.AppModel.GuestRead] for a change of a collection's setting. The
-// setting is never true before [entity.GuestReadProtocol], so earlier logs do no additional work.
+// setting is never true before protocol 15, so earlier logs do no additional work.
 func listGuestRead(tx *Tx, collection string, before, after bool) error {
 	if before == after {
 		return nil

@@ -2,6 +2,7 @@ package data
 
 import (
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -31,7 +32,7 @@ func checkParents(tx *Tx, c *catalog.Collection) error {
 // in before, and no longer is. An unresolved rule is a dependent only of its parent, so a change to
 // a more distant ancestor does not reach it otherwise.
 func resolveChildren(tx *Tx, origin settingsOrigin, c *catalog.Collection, before *entity.RowRules) error {
-	if tx.Protocol < 14 || countUnresolved(&c.Settings.Rules) >= countUnresolved(before) {
+	if !tx.Has(protocol.InheritedRules) || countUnresolved(&c.Settings.Rules) >= countUnresolved(before) {
 		return nil
 	}
 	for _, d := range c.Settings.Dependents {

@@ -8,6 +8,7 @@ import (
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/account/stored"
@@ -247,7 +248,7 @@ func dropMemberships(tx *Tx, id entity.ID, quota *edges.Quota) (done bool, err e
 			continue
 		}
 		drop := tx.edges.DropRange
-		if name == entity.VerbDevices && tx.Protocol >= entity.PushProtocol {
+		if name == entity.VerbDevices && tx.Has(protocol.SessionLinks) {
 			drop = tx.edges.DropSessionlessLinks
 		}
 		for _, direction := range [...]byte{keys.Outbound, keys.Inbound} {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
@@ -21,7 +22,7 @@ import (
 
 // resolveRoleConflicts must be called at the end of every command, before [updateBuild].
 func resolveRoleConflicts(tx *Tx, cmd *command.Command) error {
-	if tx.Protocol < 14 || tx.App < entity.FirstApp || appliesDeployment(cmd.Op) {
+	if !tx.Has(protocol.RoleConflicts) || tx.App < entity.FirstApp || appliesDeployment(cmd.Op) {
 		return nil
 	}
 	changes := declaredRoleChanges(cmd.Op)

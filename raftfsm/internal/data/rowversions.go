@@ -6,20 +6,17 @@ import (
 
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// staleRowsProtocol is the first protocol version in which a row cannot overwrite a change that is
-// later than its [command.ColumnModified].
-const staleRowsProtocol = 15
-
 // checkVersion rejects the patch of a row that would change an entity which may have been modified
 // after the row was exported. It reports whether the row must be skipped because it changes
 // nothing. Writing such a row would make the entity newer than all other exports of it.
 func (u *rowUpsert) checkVersion(row *command.UpsertRow, old *entity.Entity, patch []byte) (skip bool, err error) {
-	if u.tx.Protocol < staleRowsProtocol {
+	if !u.tx.Has(protocol.StaleRows) {
 		return false, nil
 	}
 	i := slices.IndexFunc(row.Doubts, func(d command.CellDoubt) bool { return d.Column == command.ColumnModified })

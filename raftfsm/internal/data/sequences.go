@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/constraints"
@@ -15,7 +16,7 @@ import (
 // continueSequences lets each sequence that a migrating deployment adds to c continue the one that
 // it replaces. The migrated entities alone do not show the numbers of deleted ones.
 func continueSequences(tx *Tx, c *catalog.Collection, before, next *entity.IndexPlan) error {
-	if tx.Protocol < 14 || tx.trial == nil || !slices.Contains(tx.trial.migrated, c.Name) {
+	if !tx.Has(protocol.ContinuedSequences) || tx.trial == nil || !slices.Contains(tx.trial.migrated, c.Name) {
 		return nil
 	}
 	removed := sequencesOnlyIn(before, next)

@@ -363,12 +363,9 @@ func Reindex(tx *Tx, op *command.Reindex) (txn.Result, error) {
 		return txn.Result{}, command.Reject(fault.ServiceResourceNotFound, "collection %s not found", command.Excerpt(op.Collection))
 	}
 	if op.Task.IsZero() {
-		if c.Settings.Plan.HasOldSearch() && !c.Settings.Dropping {
-			return txn.Result{}, index.ErrOldSearch
-		}
 		return txn.Result{}, resolveAgain(tx, declared, c.Name)
 	}
-	if tx.Protocol >= 14 && slices.ContainsFunc(c.Settings.Plan.Constraints, lacksSymbols) && canAddPlan(c, c.Settings.Older) {
+	if hasOutdatedSearch(tx, &c.Settings) && canAddPlan(c, c.Settings.Older) {
 		if err := upgradeSearch(tx, c, op.Task); err != nil {
 			return txn.Result{}, err
 		}
@@ -394,31 +391,6 @@ func Reindex(tx *Tx, op *command.Reindex) (txn.Result, error) {
 	next.Reindexed, next.Job = tx.Time, op.Task
 	c.SetSettings(next, c.Older)
 	return txn.Result{}, tx.PutTask(t)
-}
-
-func lacksSymbols(k entity.Constraint) bool { return k.Kind == entity.SearchConstraint && !k.Symbols }
-
-// upgradeSearch gives the search indexes of a collection [entity.Constraint.Symbols], and starts a
-// task that reindexes its entities.
-func upgradeSearch(tx *Tx, c *catalog.Collection, task entity.ID) error {
-	pending, err := tx.Build(tx.App)
-	if err != nil {
-		return err
-	}
-	if !pending.DryRun && slices.Contains(pending.Locked, c.Name) { // Its activation can restore the old plan.
-		return errPending(pending)
-	}
-	next := c.Settings
-	next.Reindexed = tx.Time
-	next.Plan.Constraints = slices.Clone(next.Plan.Constraints)
-	for i := range next.Plan.Constraints {
-		k := &next.Plan.Constraints[i]
-		k.Symbols = k.Kind == entity.SearchConstraint
-	}
-	if err := tx.Charge(settingsCost(&command.PutSettings{}, &next)); err != nil {
-		return err
-	}
-	return applySettings(tx, c, next, task)
 }
 
 func checkSeqCount(seqs []entity.Seq) error {

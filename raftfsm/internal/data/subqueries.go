@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/ql"
@@ -219,7 +220,7 @@ func resolveRules(tx *Tx, origin settingsOrigin, name string, before entity.RowR
 // [rule.Source.UnlistedKey]. If its rule is new, the subquery fails until that reindex has
 // finished.
 func listExempt(tx *Tx, subquery *rule.Subquery, isNew bool) error {
-	if tx.Protocol < 14 {
+	if !tx.Has(protocol.ExemptLists) {
 		return nil
 	}
 	key, err := tx.Finder.RuleSource().UnlistedKey(subquery)

@@ -3,6 +3,7 @@ package data
 import (
 	"slices"
 
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/rule"
@@ -19,7 +20,7 @@ import (
 func listTimes(tx *Tx, c *catalog.Collection, next *entity.Settings, change *command.CollectionChange, origin settingsOrigin) error {
 	current := c.Settings.Times
 	converts := change.ConvertTimes && tx.trial != nil
-	mayAdd := converts || (c.Count == 0 && tx.Protocol >= 14)
+	mayAdd := converts || (c.Count == 0 && tx.Has(protocol.ConvertedTimes))
 	replacesList := origin == restored && change.Settings.Schema != nil
 	mayRemove := len(current) > 0 && (replacesList || next.Schema != c.Settings.Schema)
 	if !mayAdd && !mayRemove {
@@ -46,7 +47,7 @@ func convertRuleTimes(tx *Tx, s *entity.Settings, which int, r *rule.Rule) (*rul
 	if len(r.Subqueries()) == 0 {
 		r = model.ConvertRuleTimes(r, row.Text, s)
 	}
-	if tx.Protocol < 14 {
+	if !tx.Has(protocol.RuleTimes) {
 		return r, nil
 	}
 	if err := tx.Charge(work.Of(len(row.Text), txn.PriceRuleByte)); err != nil {

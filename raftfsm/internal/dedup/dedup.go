@@ -105,15 +105,6 @@ func (w *Window) Shift(view *storage.View, b *storage.Batch, from, to uint64) er
 	})
 }
 
-// Fork returns a window with the same requests, whose changes do not affect w. w must have been
-// flushed, and must not change while the result is in use.
-func (w *Window) Fork() Window {
-	fork := Window{partition: w.partition, epochLen: w.epochLen, keep: w.keep, MaxRequests: w.MaxRequests, epoch: w.epoch, count: w.count}
-	// Only the last set receives new requests, so the others can be shared.
-	fork.epochs = append(slices.Clone(w.epochs), epochRequests{epoch: w.epoch, requests: map[command.RequestID]struct{}{}})
-	return fork
-}
-
 // Len returns the number of requests in the window.
 func (w *Window) Len() int { return w.count }
 

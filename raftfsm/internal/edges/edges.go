@@ -4,6 +4,7 @@ package edges
 
 import (
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/raftfsm/internal/lookup"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/raftfsm/internal/writepause"
@@ -95,7 +96,7 @@ func (s *Store) Put(e *Edge, verb string, keep bool) (isNew bool, err error) {
 		return false, nil
 	}
 	tx.Ledger.ChangeConnection(tx.App, tx.Key, 1)
-	if tx.Protocol >= 14 {
+	if tx.Has(protocol.UserUsage) {
 		tx.Ledger.ChargeConnection(tx.App, e.Number, tx.Writer())
 	}
 	return true, nil

@@ -6,6 +6,7 @@ import (
 
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/raftfsm/account/stored"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
@@ -32,16 +33,12 @@ type erasure struct {
 	device, last entity.Seq
 }
 
-// erasesAllReceipts is the first protocol in which an erasure that deletes a device also deletes
-// the receipts that predate the user's link to it.
-const erasesAllReceipts = 15
-
 // searchPage is the number of keys that an erasure lists at a time.
 const searchPage = 64
 
 // StartErasure makes [Store.DropDeleted] erase the data of e, if it is an application's user.
 func (s *Store) StartErasure(c *catalog.Collection, e *entity.Entity) error {
-	if s.tx.Protocol < 14 || c.Name != txn.Users || c.App == entity.Management {
+	if !s.tx.Has(protocol.UserErasure) || c.Name != txn.Users || c.App == entity.Management {
 		return nil
 	}
 	activities, err := s.finder.OpenActivities()
@@ -55,7 +52,7 @@ func (s *Store) StartErasure(c *catalog.Collection, e *entity.Entity) error {
 
 // NextReceipt returns the [Edge.FirstReceipt] of a new link with the given verb.
 func (s *Store) NextReceipt(verb string) (entity.Seq, error) {
-	if s.tx.Protocol < 14 || verb != entity.VerbDevices {
+	if !s.tx.Has(protocol.UserErasure) || verb != entity.VerbDevices {
 		return 0, nil
 	}
 	receipts, err := s.finder.OpenBuiltIn("receipts")
@@ -92,7 +89,7 @@ func (x *erasure) save() {
 // loadErasure returns the unfinished erasure of a deleted entity, or nil if it has none.
 func (s *Store) loadErasure(end entity.End, quota *Quota, writers Writers) (*erasure, error) {
 	tx := s.tx
-	if tx.Protocol < 14 {
+	if !tx.Has(protocol.UserErasure) {
 		return nil, nil
 	}
 	name := stored.ErasureRecord(end)
@@ -248,7 +245,7 @@ func (x *erasure) deleteDevice(link *Edge) (done bool, err error) {
 // the receipts that predate the link. done is false if a later command must decide.
 func (x *erasure) firstErasedReceipt(link *Edge, device *entity.Entity) (first entity.Seq, done bool, err error) {
 	first, err = x.store.readFirstReceipt(link)
-	if err != nil || first == 0 || x.store.tx.Protocol < erasesAllReceipts {
+	if err != nil || first == 0 || !x.store.tx.Has(protocol.ErasedReceipts) {
 		return first, true, err
 	}
 	devices, err := x.store.finder.OpenByID(link.Target.Collection)

@@ -3,15 +3,13 @@ package functions
 import (
 	"encoding/binary"
 
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
 const (
-	// marksQueuedCalls is the first protocol in which [markQueued] stores a record.
-	marksQueuedCalls = 15
-
 	queuedPrefix   = "queued/"           // precedes the name of the function in the record's name
 	queuedLifetime = 24 * 60 * 60 * 1000 // in milliseconds
 )
@@ -20,7 +18,7 @@ const (
 // checked the queue requires the revision that it has seen, so it cannot strand a later call.
 // [PriceCall] covers the write.
 func markQueued(tx *txn.Tx, call *entity.Call) {
-	if tx.Protocol < marksQueuedCalls {
+	if !tx.Has(protocol.QueuedCallMarks) {
 		return
 	}
 	// A retrying call was in the queue before, and a deployment removes the calls of schedules.

@@ -4,6 +4,7 @@ package lookup
 
 import (
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -63,9 +64,6 @@ func (f *Finder) load(name string) (*catalog.Collection, error) {
 	return tx.Catalog.Read(tx.App, name)
 }
 
-// explainsAutoCreate is the first protocol in which [Finder.checkAutoCreate] names the remedy.
-const explainsAutoCreate = 15
-
 // checkAutoCreate rejects a user's command for a collection that does not exist, if the application
 // forbids users to create collections.
 func (f *Finder) checkAutoCreate(c *catalog.Collection) error {
@@ -77,7 +75,7 @@ func (f *Finder) checkAutoCreate(c *catalog.Collection) error {
 		return nil
 	}
 	remedy := ""
-	if f.tx.Protocol >= explainsAutoCreate {
+	if f.tx.Has(protocol.AutoCreateRemedy) {
 		remedy = ", and users cannot create collections; list it in trellis.yaml, or create it as an administrator"
 	}
 	return command.Reject(fault.CollectionNotFound, "collection %s not found%s", command.Excerpt(c.Name), remedy)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -179,8 +180,8 @@ func SetProtocol(tx *txn.Tx, op *command.SetProtocol) (txn.Result, error) {
 	if op.Version <= now {
 		return txn.Result{}, nil
 	}
-	if op.Version > entity.Protocol { // Halt, because later log entries may also require the newer protocol.
-		return txn.Result{}, entity.CheckProtocol(op.Version)
+	if op.Version > protocol.Newest { // Halt, because later log entries may also require the newer protocol.
+		return txn.Result{}, protocol.Check(op.Version)
 	}
 	tables.Protocol.Put(tx.Batch, op.Version)
 	tx.TouchPrincipals()

@@ -4,6 +4,7 @@ package rowrules
 
 import (
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/rule"
@@ -140,7 +141,7 @@ func (r *Checker) loadCaller(condition *rule.Rule) error {
 		}
 	}
 	identity.Now = r.tx.Time
-	identity.Protocol13 = r.tx.Protocol < 14
+	identity.Protocol13 = !r.tx.Has(protocol.RuleTimes)
 	if len(condition.Subqueries()) > 0 && identity.Probe == nil {
 		identity.Probe = r.probe
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -266,7 +267,7 @@ type probeError struct{ error }
 const maxRuleWork = 200 * work.Millisecond
 
 // limitsProbes reports whether probes have their own limits, in addition to the command's budget.
-func (r *Checker) limitsProbes() bool { return r.tx.Protocol >= 14 }
+func (r *Checker) limitsProbes() bool { return r.tx.Has(protocol.ProbeLimits) }
 
 // exceedsRuleWork reports whether the current rule has reached [maxRuleWork].
 func (r *Checker) exceedsRuleWork() bool {

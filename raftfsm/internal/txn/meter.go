@@ -7,6 +7,7 @@ import (
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/usage"
@@ -53,7 +54,7 @@ const (
 // for example because it is rejected or is a retry. From protocol 14, it therefore costs at least
 // as much as its decoding. That minimum bypasses the meter, so it cannot change an outcome.
 func (tx *Tx) FinalCost(decoded record.Allocated) work.Units {
-	if tx.Protocol < 14 {
+	if !tx.Has(protocol.DecodingCost) {
 		return tx.Meter.Used()
 	}
 	decoding := work.Of(decoded.Elements, priceDecodedElement) + work.Of(decoded.TextBytes, priceDecodedTextByte)

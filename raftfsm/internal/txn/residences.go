@@ -26,9 +26,6 @@ func (r *Residences) Load(view tables.Scanner) error {
 	return err
 }
 
-// CopyFrom replaces the records with those of other. Later changes affect only one of the two.
-func (r *Residences) CopyFrom(other *Residences) { r.records.Store(other.All()) }
-
 // All returns the records. The result is immutable.
 func (r *Residences) All() map[entity.AppID]entity.Residence {
 	records, _ := r.records.Load().(map[entity.AppID]entity.Residence)

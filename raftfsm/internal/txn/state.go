@@ -44,9 +44,6 @@ type State struct {
 	// EndsEntry defers the remaining commands of the current log entry and commits the batch after
 	// it. A change of residence needs this, because the catalog reads only committed data.
 	EndsEntry bool
-	// MaxCopyWork, if not zero, limits [Tx.CopyWork]. It must be zero unless the writes are
-	// discarded, because the limit is not part of the replication protocol.
-	MaxCopyWork work.Units
 
 	Key, Value []byte // scratch buffers, which any function that receives the Tx may overwrite
 

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/usage"
@@ -67,7 +68,7 @@ func (n *TaskCount) add(kind string, change int) {
 // limitedTasks returns the number of tasks that count toward the task limit. Since protocol 14,
 // exempt tasks do not, because one user can cause any number of them.
 func (tx *Tx) limitedTasks(count TaskCount) int {
-	if tx.Protocol < 14 {
+	if !tx.Has(protocol.ExemptTasks) {
 		return count.Others
 	}
 	return count.Others - count.Unlimited

@@ -10,6 +10,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
@@ -51,8 +52,6 @@ type Tx struct {
 	// CopyWork is the work that a command of protocol 13 has done on the copies of a build, which
 	// Meter omits.
 	CopyWork work.Units
-	// CopyWorkExceeded reports whether [State.MaxCopyWork] has stopped the command.
-	CopyWorkExceeded bool
 
 	Calls CallContext
 
@@ -114,6 +113,9 @@ func New(state *storage.State, p entity.Partition, apply func(command.Op) (Resul
 	return tx
 }
 
+// Has reports whether the rules of the command have a feature.
+func (tx *Tx) Has(f protocol.Feature) bool { return f.In(tx.Protocol) }
+
 // Begin starts the transaction of a decoded command.
 func (tx *Tx) Begin(cmd *command.Command) {
 	isTaskStep := cmd.Kind() == command.KindStepTask
@@ -125,7 +127,7 @@ func (tx *Tx) Begin(cmd *command.Command) {
 		Request:     cmd.Request,
 		Session:     cmd.Session,
 		Time:        cmd.Time,
-		Protocol:    max(cmd.Protocol, entity.OldestProtocol),
+		Protocol:    max(cmd.Protocol, protocol.Oldest),
 		Unversioned: cmd.Protocol == 0,
 		FromUser:    actor.Kind == command.ActorUser || actor.Kind == command.ActorGuest,
 		MayStop:     command.MayStop(cmd.Op),
@@ -135,9 +137,9 @@ func (tx *Tx) Begin(cmd *command.Command) {
 			Privileged: !cmd.By.SubjectToRules && !isTaskStep,
 		},
 	}
-	tx.HidesOrphans = cmd.HideOrphans && tx.Protocol >= 14
+	tx.HidesOrphans = cmd.HideOrphans && tx.Has(protocol.HiddenOrphans)
 	terms := work.Terms{Amount: cmd.Budget, Ceiling: command.Ceiling(cmd.Budget), OnLarge: tx.onLarge}
-	if tx.Protocol < 14 {
+	if !tx.Has(protocol.WorkCeiling) {
 		terms.Ceiling = work.NoCeiling
 	}
 	tx.controller.Start(terms)

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
@@ -65,7 +66,7 @@ func (w *Writer) StoreBuild() error {
 	if b == nil {
 		return nil
 	}
-	if w.tx.Protocol < 14 {
+	if !w.tx.Has(protocol.MeteredCopies) {
 		return w.uncounted(b.store)
 	}
 	return b.store()
@@ -96,7 +97,7 @@ func (b *Build) Collection(cp *entity.Copy) (*catalog.Collection, error) {
 	if err != nil {
 		return c, err
 	}
-	if b.writer.tx.Protocol >= 14 {
+	if b.writer.tx.Has(protocol.MeteredCopies) {
 		c.ChargeLoad()
 	}
 	return c, nil
@@ -227,7 +228,7 @@ func (w *Writer) planTargetsOf(effects *targetEffects, cp *entity.Copy, active *
 // planCopyEffects is the step of an update or a deletion that calls [Writer.planTargets].
 func (w *Writer) planCopyEffects(d *Draft, next *entity.Entity) (err error) {
 	isReindex := next != nil && next.Rev == d.old.Rev
-	if w.tx.Protocol < 14 || isReindex {
+	if !w.tx.Has(protocol.MeteredCopies) || isReindex {
 		return nil
 	}
 	d.targets, err = w.planTargets(d.collection, d.old, next)
@@ -252,7 +253,7 @@ func (w *Writer) trackChange(d *Draft, old, next *entity.Entity) error {
 	if old == nil {
 		return w.trackWrite(entity.End{Collection: c.ID, Seq: next.Seq})
 	}
-	if w.tx.Protocol < 14 {
+	if !w.tx.Has(protocol.MeteredCopies) {
 		return w.trackChange13(c, old, next)
 	}
 	w.applyTargets(&d.targets)
@@ -261,7 +262,7 @@ func (w *Writer) trackChange(d *Draft, old, next *entity.Entity) error {
 
 // trackWrite is like [Writer.trackChange] for a write that no reference depends on.
 func (w *Writer) trackWrite(at entity.End) error {
-	if w.tx.Protocol < 14 {
+	if !w.tx.Has(protocol.MeteredCopies) {
 		return w.invalidate13(at, true)
 	}
 	return w.invalidate(at, true)

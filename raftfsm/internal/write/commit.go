@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/raftfsm/internal/access"
 	"github.com/trellisdb/trellis/raftfsm/internal/blobs"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
@@ -217,7 +218,7 @@ func (w *Writer) countUsage(c *catalog.Collection, old, next *entity.Entity) {
 		New:     next,
 		Writer:  tx.Writer(),
 
-		ChargesAccounts: tx.Protocol >= 14,
+		ChargesAccounts: tx.Has(protocol.UserUsage),
 	}
 	tx.Ledger.ChangeEntity(&change)
 }

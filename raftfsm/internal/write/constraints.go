@@ -2,6 +2,7 @@ package write
 
 import (
 	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/constraints"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -104,7 +105,7 @@ func (w *Writer) checkUniqueKeys(d *Draft, rules *command.Rules, owned *index.Se
 // entity that already has such a key remains editable, except for the properties of that key.
 func (w *Writer) invalidKey(d *Draft, owned *index.Set) (*entity.Constraint, error) {
 	invalid := d.after.InvalidKey()
-	if w.tx.Protocol < 14 { // One invalid key exempts the entity from this check for all keys.
+	if !w.tx.Has(protocol.InvalidKeysByKey) { // One invalid key exempts the entity from this check for all keys.
 		if owned != nil && owned.InvalidKey() != nil {
 			return nil, nil
 		}

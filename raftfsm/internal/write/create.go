@@ -6,6 +6,7 @@ import (
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/access"
@@ -30,7 +31,7 @@ func (w *Writer) checkCreate(d *Draft, rules *command.Rules, item *command.NewEn
 		return err
 	}
 	idCheck := d.policy.ID
-	if idCheck == IDCheckedLast && w.tx.Protocol >= 14 {
+	if idCheck == IDCheckedLast && w.tx.Has(protocol.EarlyIDCheck) {
 		idCheck = IDCheckedFirst
 	}
 	if idCheck == IDCheckedFirst {

@@ -1,16 +1,13 @@
 package write
 
 import (
-	"errors"
-
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// Under protocol 13, a write removes its entity from the copy itself. That work is neither charged
-// nor limited, so the leader bounds it before it proposes a command; see raftfsm.BuildGuard. Delete
-// this file together with that protocol.
+// Without [protocol.MeteredCopies], a write removes its entity from the copy itself. That work is
+// neither charged nor limited, so such commands are only replayed, and never proposed.
 
 // trackChange13 implements [Writer.trackChange] for an update or a deletion.
 func (w *Writer) trackChange13(c *catalog.Collection, old, next *entity.Entity) error {
@@ -33,9 +30,6 @@ func (w *Writer) trackChange13(c *catalog.Collection, old, next *entity.Entity) 
 
 // invalidate13 is like [Writer.invalidate], but removes the entity from the copy.
 func (w *Writer) invalidate13(at entity.End, remains bool) error {
-	if err := w.checkCopyWork(); err != nil {
-		return err
-	}
 	scanned, err := w.isScanned(at)
 	if err != nil {
 		return err
@@ -74,15 +68,4 @@ func (w *Writer) uncounted(run func() error) error {
 		w.tx.Meter.MarkLarge()
 	}
 	return err
-}
-
-// checkCopyWork stops a speculative command before it changes another entity, if the command has
-// reached its limit of work on copies. The first entity therefore always passes.
-func (w *Writer) checkCopyWork() error {
-	tx := w.tx
-	if tx.MaxCopyWork == 0 || tx.CopyWork < tx.MaxCopyWork {
-		return nil
-	}
-	tx.CopyWorkExceeded = true
-	return errors.New("limit of work on copies exceeded")
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -25,7 +26,7 @@ func RoleName(properties []byte) (string, bool) {
 
 // TracksRoles reports whether [Writer.NoteRoleChange] records the entities of a collection.
 func (w *Writer) TracksRoles(c *catalog.Collection) bool {
-	return w.tx.Protocol >= 14 && c.Name == txn.Roles
+	return w.tx.Has(protocol.RoleConflicts) && c.Name == txn.Roles
 }
 
 // NoteRoleChange records that the command has changed e or its permissions, if e is a role. The

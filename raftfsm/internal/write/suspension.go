@@ -1,6 +1,7 @@
 package write
 
 import (
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/account/stored"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -12,11 +13,6 @@ import (
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
-// suspensionRevokes is the first protocol in which a user's sessions are revoked when the user is
-// disabled or deactivated. They are also revoked when that ends, because an earlier protocol may
-// have started it.
-const suspensionRevokes = 15
-
 // suspensionChange is the effect of a write on whether a user can sign in.
 type suspensionChange byte
 
@@ -27,10 +23,11 @@ const (
 )
 
 // planSuspension sets d.suspension. It applies to every policy, so that a restore or an approval
-// cannot revive a token either. It must follow the check of the account's event.
+// cannot revive a token either. Sessions are also revoked when a suspension ends, because an
+// earlier protocol may have started it. It must follow the check of the account's event.
 func (w *Writer) planSuspension(d *Draft) error {
 	c := d.collection
-	if c.Name != txn.Users || c.App == entity.Management || w.tx.Protocol < suspensionRevokes {
+	if c.Name != txn.Users || c.App == entity.Management || !w.tx.Has(protocol.SuspensionRevokes) {
 		return nil
 	}
 	isUnchecked := d.policy.SkipAccount && d.policy.Revision != RevisionUnchanged

@@ -29,7 +29,7 @@ export class CollectionCache {
 
   constructor(
     private readonly db: Database,
-    private readonly path: string,
+    path: string,
   ) {
     this.key = 'collection:' + path
   }
@@ -55,20 +55,10 @@ export class CollectionCache {
     try {
       for (const [record, length, key] of await this.db.resultIndex()) {
         if (key && key === used) await this.db.touchResult([record, length, key])
-        if (record.startsWith('result:[')) await this.upgrade(record)
       }
     } finally {
       this.adopt(await this.read()) // A full store can still be read.
     }
-  }
-
-  /** Converts a result of version 0.3, which stored the entities in each result. */
-  private async upgrade(key: string): Promise<void> {
-    const { path, text } = queryOf(key)
-    if (path !== this.path || clausesOf(text).isAggregate) return
-    const snapshot = await this.db.get<Snapshot>(key)
-    await this.db.removeResult(key)
-    if (snapshot) await this.store(key, snapshot, true)
   }
 
   /** Stores the added results. */
@@ -79,11 +69,11 @@ export class CollectionCache {
     }
   }
 
-  private async store(key: string, snapshot: Snapshot, isOld = false): Promise<void> {
+  private async store(key: string, snapshot: Snapshot): Promise<void> {
     let { data } = this
     await this.db.setResult([this.key, JSON.stringify(snapshot).length, key], async () => {
       data = await this.read()
-      merge(data, key, snapshot, isOld)
+      merge(data, key, snapshot)
       return data
     })
     this.adopt(data)
@@ -96,15 +86,14 @@ export class CollectionCache {
   }
 }
 
-/** Replaces a result. If `isOld` is true, the other results may be more recent. */
+/** Replaces a result. */
 function merge(
   data: StoredCollection,
   key: string,
   { rows, through }: Snapshot,
-  isOld = false,
 ): void {
   const { text } = queryOf(key)
-  if (!isOld) removeOmitted(data, text, rows)
+  removeOmitted(data, text, rows)
   const isSelection = !!clausesOf(text).columns
   const members = rows.map((row) => {
     if (isSelection) return row
@@ -112,7 +101,7 @@ function merge(
     const { expand, distance, ...metadata } = row.metadata
     const stored = data.entities[uuid]
     // A truncated entity must not replace a whole copy of the same version.
-    if (!(isOld || metadata.truncated) || !stored || stored.entity.modified < modified)
+    if (!metadata.truncated || !stored || stored.entity.modified < modified)
       data.entities[uuid] = {
         entity: { ...row, metadata } as Entity,
         through: Math.max(through, stored?.entity.modified === modified ? stored.through : 0),

@@ -22,9 +22,6 @@ import (
 // operator has chosen the access mode "open".
 const OpenChosen = serverPrefix + "access.open"
 
-// OpenChoiceProtocol is the first protocol version whose nodes store [OpenChosen].
-const OpenChoiceProtocol = 15
-
 // AllApplicationsEntry is the entry of [Config.OpenApplications] that matches every application.
 const AllApplicationsEntry = "*"
 

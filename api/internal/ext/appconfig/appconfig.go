@@ -47,7 +47,6 @@ type Service struct {
 	Providers providers.Settings
 	Webhooks  *webhooks.Service
 	Schemas   *validation.Validator
-	Protocol  func() uint32 // returns the cluster's protocol version
 }
 
 // Document is the configuration of an application. It contains no secrets and no times.

@@ -48,7 +48,7 @@ func (d *Document) remainingSettings() map[string]any {
 }
 
 // comparableBranding returns the branding, or a hash of it if it is large, so that the command of a
-// deployment stays small. Release 0.4 compares the value itself, but cannot store one of that size.
+// deployment stays small. A build that release 0.4 has stored has the value, which is smaller.
 func (d *Document) comparableBranding() any {
 	const maxBytes = 640 << 10
 	text := mustMarshal(d.Branding)

@@ -10,7 +10,7 @@ import (
 
 // Install adds the routes that read the configuration of an application and drop its collections.
 func Install(h *ext.Host, hooks *webhooks.Service, schemas *validation.Validator, settings providers.Settings) *Service {
-	s := &Service{Cluster: h.Node, Directory: h.Directory, Accounts: h.Accounts, Providers: settings, Webhooks: hooks, Schemas: schemas, Protocol: h.Node.Protocol}
+	s := &Service{Cluster: h.Node, Directory: h.Directory, Accounts: h.Accounts, Providers: settings, Webhooks: hooks, Schemas: schemas}
 	guard := &saveGuard{service: s, node: h.Node, api: h.API, log: h.Log.With("part", "appconfig")}
 	h.Hooks.PeerCalls[pendingPath] = guard.servePending
 	hooks.OnSave(guard.webhookSaved)

@@ -128,7 +128,7 @@ func (s *Service) parse(st *state, text []byte) (*target, error) {
 		return nil, err
 	}
 	if !equal(t.Branding, st.Branding) {
-		if t.branding, err = branding.Patch(ctx, s.Accounts, st.app, &t.Branding, s.Protocol()); err != nil {
+		if t.branding, err = branding.Patch(ctx, s.Accounts, st.app, &t.Branding); err != nil {
 			return nil, err
 		}
 	}

@@ -67,13 +67,11 @@ func (s *Service) Plan(req *wire.Request, app *directory.Application, text []byt
 	if err != nil {
 		return nil, err
 	}
-	if s.ConvertsTimes() {
-		conversions, err := t.planTimes(req, st)
-		if err != nil {
-			return nil, err
-		}
-		res.Changes = append(res.Changes, conversions...)
+	conversions, err := t.planTimes(req, st)
+	if err != nil {
+		return nil, err
 	}
+	res.Changes = append(res.Changes, conversions...)
 	if err := s.planAccessMode(req.Context(), st, t, o.By, res); err != nil {
 		return nil, err
 	}
@@ -309,7 +307,7 @@ type remaining struct {
 	Providers *map[string]directory.Fields `json:"providers,omitempty"`
 	Webhooks  map[string]*Webhook          `json:"webhooks,omitempty"` // null removes a webhook
 
-	// Release 0.4.0 neither sets nor reads the following fields.
+	// A build that release 0.4.0 has stored lacks the following fields.
 	ID          string                `json:"id,omitempty"` // unique for each plan
 	Transitions map[string]transition `json:"transitions,omitempty"`
 	Lockdown    *lockdown             `json:"lockdown,omitempty"`

@@ -8,9 +8,6 @@ import (
 	"github.com/trellisdb/trellis/query/model"
 )
 
-// ConvertsTimes reports whether the cluster's protocol lets a deployment convert stored times.
-func (s *Service) ConvertsTimes() bool { return s.Protocol() >= 14 }
-
 // planTimes makes the deployment convert each collection whose schema declares times that are not
 // converted yet. It returns a change for each of them, unless the collection is empty and the
 // change of its schema already describes the effect.

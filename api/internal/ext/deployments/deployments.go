@@ -41,7 +41,6 @@ type service struct {
 	Parts
 
 	cluster   cluster.Node
-	protocol  func() uint32 // returns the cluster's protocol version
 	directory *directory.Directory
 	backoff   time.Duration // delay before a build repeats a failed step
 	log       *slog.Logger
@@ -56,7 +55,7 @@ type service struct {
 // Install adds the routes and the task of deployments, and deploys the settings of collections.
 func Install(h *ext.Host, parts Parts) {
 	s := &service{
-		Parts: parts, cluster: h.Cluster, protocol: h.Node.Protocol, directory: h.Directory, backoff: h.Backoff, log: h.Log.With("part", "deployments"),
+		Parts: parts, cluster: h.Cluster, directory: h.Directory, backoff: h.Backoff, log: h.Log.With("part", "deployments"),
 		builds: metrics.CounterVec(h.Metrics, "trellis_deployments_builds_total", "Builds that this node has completed, by state: active, failed or passed.", "state"),
 		pauses: metrics.Counter(h.Metrics, "trellis_deployments_pauses_total", "Times that a build has paused writes for up to one second in order to activate."),
 	}
@@ -65,7 +64,4 @@ func Install(h *ext.Host, parts Parts) {
 	// A step lasts for the whole build, which ends itself if it makes no progress.
 	h.AddTasks(background.Kind{Name: entity.TaskDeploy, Run: s.runBuild, Timeout: math.MaxInt64 / 2, MaxAttempts: math.MaxInt})
 	h.Collections.UseDeployer(s)
-	h.Commands.Wrap(func(next cluster.Proposer) cluster.Proposer {
-		return &roleGuard{next: next, views: h.Node, protocol: h.Node.Protocol}
-	})
 }

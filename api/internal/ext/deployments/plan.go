@@ -225,11 +225,6 @@ func (p *plan) addFunctions(c *route.Call, source []byte, always bool) (*entity.
 	if err != nil {
 		return nil, err
 	}
-	// A leader of release 0.4 would build the deployment without checking the migrations' effects,
-	// because that release checks them only when they are submitted.
-	if len(bundle.Migrations) > 0 && p.service.protocol() < 14 {
-		return nil, fault.New(fault.NotImplemented, "pending migration %s needs protocol 14; retry after all nodes are upgraded", bundle.Migrations[0].Name)
-	}
 	manifest := &bundle.Deploy.Manifest
 	if err := p.checkBindings(manifest); err != nil {
 		return nil, err

@@ -248,7 +248,6 @@ func (s *service) DeploySettings(c *entities.Call, change *command.CollectionCha
 			return nil, err
 		}
 	}
-	change.ConvertTimes = change.ConvertTimes && s.Config.ConvertsTimes()
 	if mayChangeAccess(change) {
 		err := p.reviewAccess(&appconfig.AccessChange{Collections: []command.CollectionChange{*change}, OnlyAffected: true})
 		if err != nil {

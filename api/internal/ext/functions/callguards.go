@@ -7,6 +7,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/records"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -14,8 +15,6 @@ import (
 
 const (
 	queuedPrefix = "queued/"
-	// marksQueuedCalls is the first protocol in which the state machine writes [queuedMarks].
-	marksQueuedCalls = 15
 )
 
 // queuedMarks has a record for each function that has recently received a call. The state machine
@@ -28,7 +27,7 @@ type CallGuards []command.RecordChange
 
 // readCallGuards returns the guards for replacing the functions of current with those of next.
 func (s *Service) readCallGuards(v *storage.View, app entity.AppID, current, next *entity.Manifest) (guards CallGuards, err error) {
-	if s.parts.Protocol() < marksQueuedCalls {
+	if !protocol.QueuedCallMarks.In(s.parts.Protocol()) {
 		return nil, nil
 	}
 	for i := range current.Functions {

@@ -181,9 +181,6 @@ func (s *Service) checkCron(text string) error {
 		return invalid("cron %q is ambiguous, because Linux and release 0.2 combine its day fields differently; "+
 			"start it with CRON_TZ=UTC for the rule of Linux, or replace * with a range such as 1-31/2 to run when either field matches", text)
 	}
-	if schedule.Relative && s.parts.Protocol() < 14 {
-		return invalid("cron %q must not have L or # until all nodes are upgraded to 0.5", text)
-	}
 	if _, ok := schedule.Next(time.Now()); !ok {
 		return invalid("cron %q never occurs; check its days and months", text)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -45,7 +46,7 @@ func (tx *transaction) countWrite(size int) error {
 
 // buffer appends an operation and counts its encoded size. Its errors end the run.
 func (tx *transaction) buffer(op command.Op) error {
-	encoded := command.AppendCommand(nil, &command.Command{Protocol: entity.Protocol, Op: op})
+	encoded := command.AppendCommand(nil, &command.Command{Protocol: protocol.Newest, Op: op})
 	if err := tx.countWrite(len(encoded)); err != nil {
 		return err
 	}

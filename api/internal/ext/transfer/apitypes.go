@@ -82,14 +82,6 @@ type entityList[T any] struct {
 	Count       int    `json:"count"`
 }
 
-type exportResult struct {
-	route.Envelope
-	UUID     string      `json:"uuid"`
-	Type     string      `json:"type"`
-	State    string      `json:"state" doc:"state of the job"`
-	Entities []JobStatus `json:"entities" doc:"the job"`
-}
-
 type (
 	importResult  = route.Result[importSummary]
 	lineErrorList = entityList[transfer.LineError]

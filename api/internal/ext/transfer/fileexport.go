@@ -12,7 +12,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/ext/transfer/rows"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
-	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -75,9 +74,6 @@ func (h *Handlers) StartFileExport(ctx context.Context, order JobRequest, body j
 		if err != nil {
 			return err
 		}
-		if err := h.checkJobQuery(f.request.Query); err != nil {
-			return err
-		}
 		ex.Collection = f.request.From.Name
 		f.request.Limit = 0
 		_, err = h.engine.Run(ctx, v, &f.request) // Run the query now to reject it early if it cannot be planned.
@@ -93,17 +89,6 @@ func (h *Handlers) StartFileExport(ctx context.Context, order JobRequest, body j
 	ex.LastMigration = &latest
 	job := entity.Job{Kind: entity.JobExport, Target: ex.name(), Collection: ex.Collection, Query: fault.Truncate(ex.Query, entity.MaxJobText)}
 	return h.startWithFile(ctx, order, app, job, command.NewTask{Kind: entity.TaskExportFile}, &ex)
-}
-
-// checkJobQuery returns an error if the cluster may have a node that cannot export a query.
-func (h *Handlers) checkJobQuery(q *ql.Query) error {
-	if len(q.Columns) > 0 {
-		return h.requireProtocol(14, "an export job that selects properties")
-	}
-	if q.HasElement {
-		return entity.CheckNewSyntax(h.cluster.Protocol())
-	}
-	return nil
 }
 
 func (ex *fileExport) name() string { return ex.Collection + ex.Format.Extension() }

@@ -123,11 +123,6 @@ func (h *Handlers) StartFileImport(ctx context.Context, order JobRequest, body j
 		return JobStatus{}, err
 	}
 	outline := rows.Outline{Records: records}
-	if outline.SelectsMembers() {
-		if err := h.requireProtocol(14, `"*" in field "records"`); err != nil {
-			return JobStatus{}, err
-		}
-	}
 	if err := h.dir.SeedRoles(ctx, app.Application, app.Number); err != nil {
 		return JobStatus{}, err
 	}

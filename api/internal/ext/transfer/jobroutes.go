@@ -39,27 +39,17 @@ func jobOrder(c *route.Call) (JobRequest, error) {
 	}}, err
 }
 
-// showExport returns an export to S3 that release 0.3 started, with the job's state at the top
-// level of the response.
-func (h *Handlers) showExport(c *route.Call) (*wire.Response, error) {
-	job, err := h.Job(c.Req.Context(), entity.Management, entity.JobExport, c.Org.ID, c.Segment("job"))
-	if err != nil {
-		return nil, err
-	}
-	return wire.Management("get export").Field("uuid", job.UUID).Field("type", job.Type).Field("state", job.State).
-		Field("entities", []JobStatus{job}), nil
+// rejectStoreJob responds to Usergrid's requests for export and import jobs on S3.
+func rejectStoreJob(*route.Call) (*wire.Response, error) {
+	return nil, fault.New(fault.NotImplemented, entity.NoStoreJobs)
 }
 
-func (h *Handlers) exportFiles(c *route.Call) (*wire.Response, error) {
-	return h.listJobFiles(c, entity.Management, entity.JobExport)
-}
-
-func (h *Handlers) listJobFiles(c *route.Call, app entity.AppID, kind entity.JobKind) (*wire.Response, error) {
+func (h *Handlers) importFiles(c *route.Call) (*wire.Response, error) {
 	from, err := strconv.ParseUint(cmp.Or(c.Req.Query("from"), "0"), 10, 32)
 	if err != nil {
 		return nil, fault.New(fault.IllegalArgument, `parameter "from" must be a non-negative integer (got %.40q)`, c.Req.Query("from"))
 	}
-	files, err := h.Files(c.Req.Context(), app, kind, c.Org.ID, c.Segment("job"), uint32(from))
+	files, err := h.Files(c.Req.Context(), c.App.Number, entity.JobImport, c.Org.ID, c.Segment("job"), uint32(from))
 	if err != nil {
 		return nil, err
 	}
@@ -146,10 +136,6 @@ func (h *Handlers) uploadImport(c *route.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	return h.showImport(c)
-}
-
-func (h *Handlers) importFiles(c *route.Call) (*wire.Response, error) {
-	return h.listJobFiles(c, c.App.Number, entity.JobImport)
 }
 
 func (h *Handlers) showImportFile(c *route.Call) (*wire.Response, error) {

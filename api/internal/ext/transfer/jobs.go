@@ -35,7 +35,7 @@ type JobStatus struct {
 	Target     string `json:"target" doc:"bucket and key prefix, or the name of the file stored in the cluster"`
 	Collection string `json:"collection,omitempty"`
 	Query      string `json:"ql,omitempty"`
-	Files      uint32 `json:"files" doc:"number of files found so far; for an export, the number of applications"`
+	Files      uint32 `json:"files" doc:"number of files found so far"`
 	Message    string `json:"errorMessage,omitempty"`
 	*Progress
 }
@@ -53,8 +53,7 @@ type Progress struct {
 	File    FileStatus `json:"file"`
 }
 
-// FileStatus is the API representation of one file of a job. In an export to S3 that release 0.3
-// started, it represents one application.
+// FileStatus is the API representation of one file of a job.
 type FileStatus struct {
 	UUID     string `json:"uuid"`
 	Type     string `json:"type"`
@@ -178,9 +177,7 @@ func (h *Handlers) Jobs(ctx context.Context, app entity.AppID, kind entity.JobKi
 	return status, err
 }
 
-// Job returns the status of a job, or an EntityNotFound error if the job does not exist. For an
-// export to S3, app must be the management application, where such jobs are stored. For any other
-// job, app is the application that the job operates on.
+// Job returns the status of a job, or an EntityNotFound error if the job does not exist.
 func (h *Handlers) Job(ctx context.Context, app entity.AppID, kind entity.JobKind, organization entity.ID, text string) (status JobStatus, err error) {
 	err = h.withJob(ctx, app, kind, organization, text, func(v *storage.View, job *entity.Job) (err error) {
 		status, err = currentStatus(v, app, job)
@@ -201,14 +198,14 @@ func currentStatus(v *storage.View, app entity.AppID, job *entity.Job) (JobStatu
 		status.Message = task.LastError
 	case running && task.LastError != "":
 		status.Message = "retrying after an error"
-	case !running && app != entity.Management: // An operator has canceled the job's task.
+	case !running: // An operator has canceled the job's task.
 		status.State = entity.JobFailed.String()
 		status.Message = canceledMessage
 	}
 	if err != nil {
 		return status, err
 	}
-	if app == entity.Management || job.Collection == "" {
+	if job.Collection == "" {
 		return status, nil
 	}
 	f, _, errFile := tables.JobFiles.In(app).Of(job.ID).Get(v, 0)
@@ -324,7 +321,7 @@ func fileStatusOf(j *entity.Job, f *entity.JobFile) FileStatus {
 	if j.Kind == entity.JobImport && f.State == entity.JobFinished && f.Message != "" { // See finishJobOp.
 		status.Message, status.Warnings = "", strings.Split(f.Message, "\n")
 	}
-	if j.State == entity.JobFailed && !f.State.IsTerminal() { // See failStoreJobOp.
+	if j.State == entity.JobFailed && !f.State.IsTerminal() { // An import from S3 was converted.
 		status.State = j.State.String()
 	}
 	return status
@@ -334,10 +331,7 @@ func fileStatusOf(j *entity.Job, f *entity.JobFile) FileStatus {
 // finished, Cancel returns an EntityNotFound error and leaves the job unchanged.
 func (h *Handlers) Cancel(ctx context.Context, task *entity.Task) error {
 	op := command.Together{First: command.CancelTask{ID: task.ID}}
-	switch task.Kind {
-	case entity.TaskImport, entity.TaskExport:
-		return h.cancelStoreJob(ctx, task)
-	case entity.TaskImportFile, entity.TaskExportFile:
+	if task.Kind == entity.TaskImportFile || task.Kind == entity.TaskExportFile {
 		err := h.read(ctx, task.App, func(v *storage.View) error {
 			end, err := finishJobOp(v, task, fault.New(fault.Conflict, canceledMessage), false)
 			op.Then = append([]command.Op{end.First}, end.Then...)

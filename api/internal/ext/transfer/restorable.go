@@ -8,9 +8,9 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/compiled"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
 
@@ -52,7 +52,7 @@ func errSettingsNotRestored(collection string, cause *fault.Error) error {
 // checkCollection calls [planner.checkRestorable] unless the collection keeps its settings. s may
 // be nil.
 func (p *planner) checkCollection(name string, s *transfer.Settings) error {
-	isUpgraded := p.options.target.handlers.cluster.Protocol() >= 14
+	isUpgraded := p.options.target.handlers.cluster.Protocol() == protocol.Newest
 	if s == nil || (isUpgraded && len(s.Times) == 0) {
 		return nil
 	}
@@ -85,11 +85,6 @@ func (p *planner) checkRestorable(typ *schema.Type, state *collectionState, chan
 	cmd := command.Command{Op: command.Configure{Restore: true, Collections: []command.CollectionChange{*change}}}
 	if err := h.requireProtocol(cmd.MinProtocol(), "an exported setting"); err != nil {
 		return err
-	}
-	if cmd.HasNewSyntax() {
-		if err := entity.CheckNewSyntax(h.cluster.Protocol()); err != nil {
-			return err
-		}
 	}
 	return p.checkTimes(typ, state, change)
 }

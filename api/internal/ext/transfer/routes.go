@@ -20,13 +20,9 @@ func (h *Handlers) Routes() []route.Route {
 		Allow: route.Members | route.APIKeys, Audit: "export.create",
 		Doc: unsupported, Response: route.Envelope{},
 	}, {
-		Pattern: "GET " + route.Org + "/export/{job}", Handle: h.showExport,
-		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
-		Doc: "Returns the state of an export to S3 that an earlier release started.", Response: exportResult{},
-	}, {
-		Pattern: "GET " + route.Org + "/export/{job}/files", Handle: h.exportFiles,
-		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
-		Doc: "Lists the files of an export to S3 that an earlier release started.", Params: filesParams{}, Response: entityList[FileStatus]{},
+		Pattern: "GET " + route.Org + "/export/{job}", Aliases: []string{route.Org + "/export/{job}/files"}, Handle: rejectStoreJob,
+		Allow: route.Members | route.APIKeys, Audit: route.NotAudited, Flags: route.Lenient,
+		Doc: unsupported, Response: route.Envelope{},
 	}, {
 		Pattern: "POST " + route.App + "/import", Handle: h.Import, Needs: route.AppData, BodyBytes: route.LargeBody,
 		Allow: route.Members | route.APIKeys, Audit: "import.create",

@@ -56,9 +56,6 @@ func (h *Handlers) parseKey(ctx context.Context, body jsontext.Value, app entity
 		key[i] = casefold.String(strings.TrimSpace(key[i]))
 	}
 	slices.Sort(key)
-	if err := h.requireProtocol(command.KindUpsertRows.Protocol(), `field "key"`); err != nil {
-		return nil, err
-	}
 	if !slices.Contains([]string{"", "users", "groups"}, typ.BuiltInName()) {
 		return nil, fault.New(fault.IllegalArgument, `an import cannot update %s; omit "key", or update them through the API%s`, typ.Collection, typ.RenameHint())
 	}

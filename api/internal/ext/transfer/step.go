@@ -21,8 +21,6 @@ const jobTimeout = 2 * time.Minute
 // Tasks returns the kinds of tasks that run imports and exports.
 func (h *Handlers) Tasks() []background.Kind {
 	return []background.Kind{
-		{Name: entity.TaskImport, Run: h.failStoreJob, Reseal: h.resealBody},
-		{Name: entity.TaskExport, Run: h.failStoreJob, Reseal: h.resealBody},
 		{Name: entity.TaskImportFile, Run: h.FileImportStep, Timeout: jobTimeout, Reseal: h.resealBody},
 		{Name: entity.TaskExportFile, Run: h.FileExportStep, Timeout: jobTimeout, Reseal: h.resealBody},
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -219,7 +220,7 @@ func (c *call) createCommand() (op command.CreateUpload, err error) {
 // not store bytes that it can never attach.
 func (c *call) tryWrite(op *command.CreateUpload, meta *metadata) error {
 	// The creation of an empty upload performs the write itself.
-	if op.Length == 0 || c.node.Protocol() < command.KindTryAttachBlob.Protocol() {
+	if op.Length == 0 || !protocol.UploadTrials.In(c.node.Protocol()) {
 		return nil
 	}
 	// A retry must not be rejected because of the entity that its upload has already created.

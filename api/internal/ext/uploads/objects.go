@@ -10,6 +10,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/usergrid/assets"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/objects"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -75,7 +76,7 @@ func (c *call) storePart(body *patchBody) error {
 	}
 	isPart := s.advance.Size == missing
 	var joined tail
-	if isPart || c.node.Protocol() < tailLists {
+	if isPart || !protocol.TailLists.In(c.node.Protocol()) {
 		kept, joined = nil, kept
 	} else {
 		kept, joined = kept.splitFor(s.advance.Size)

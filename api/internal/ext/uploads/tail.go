@@ -8,9 +8,6 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// tailLists is the first protocol in which a tail can consist of several objects.
-const tailLists = 15
-
 // tail lists the objects that hold the bytes after an upload's last full part, in order. Each is at
 // least twice as large as the next. A tail therefore has few objects, and the number of times that
 // a byte is copied is logarithmic in the size of a part.

@@ -10,7 +10,7 @@ func Install(h *ext.Host, cfg Config, feeds *changes.Handlers) *Service {
 	sender := NewSender(cfg)
 	s := New(Parts{
 		Cluster: h.Node, Directory: h.Directory, Feeds: feeds, Sender: sender, Key: h.Node.Cluster().Key, Keep: feeds.Retention(),
-		Backoff: h.Backoff, MaxBackoff: h.MaxBackoff, Protocol: h.Node.Protocol,
+		Backoff: h.Backoff, MaxBackoff: h.MaxBackoff,
 	})
 	h.AddRoutes(s.Routes()...)
 	h.AddTasks(s.Tasks()...)

@@ -49,7 +49,6 @@ const (
 // Parts holds the dependencies and settings of a [Service].
 type Parts struct {
 	Cluster    cluster.Node
-	Protocol   func() uint32 // returns the cluster's protocol version
 	Directory  *directory.Directory
 	Feeds      *changes.Handlers
 	Sender     *Sender
@@ -394,11 +393,6 @@ func (s *Service) CheckCondition(renames entity.Renames, collection, condition s
 	typ, nameErr := schema.Lookup(collection, renames)
 	if err != nil {
 		return err
-	}
-	if q.HasElement {
-		if err := entity.CheckNewSyntax(s.Protocol()); err != nil {
-			return err
-		}
 	}
 	if nameErr != nil {
 		return nil // Listen reports an invalid name.

@@ -10,15 +10,15 @@ import (
 )
 
 func TestDisplayNameCharacters(t *testing.T) {
-	patch := func(name string, protocol uint32) error {
-		_, err := branding.Patch(t.Context(), nil, &directory.Application{}, &accounts.Branding{DisplayName: name}, protocol)
+	patch := func(name string) error {
+		_, err := branding.Patch(t.Context(), nil, &directory.Application{}, &accounts.Branding{DisplayName: name})
 		return err
 	}
-	if err := patch("L’École", 14); err != nil {
+	if err := patch("L’École"); err != nil {
 		t.Error(err)
 	}
-	for name, want := range map[string]string{"L’École": "needs protocol 14", "a@b": "U+0040 '@'", "a\u202eb": "U+202E;"} {
-		if err := patch(name, 13); err == nil || !strings.Contains(err.Error(), want) {
+	for name, want := range map[string]string{"a@b": "U+0040 '@'", "a\u202eb": "U+202E;"} {
+		if err := patch(name); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %v, want %q", name, err, want)
 		}
 	}

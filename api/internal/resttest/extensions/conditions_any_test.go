@@ -8,7 +8,6 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/resttest"
-	"github.com/trellisdb/trellis/api/server"
 )
 
 func TestMembersWithRoles(t *testing.T) {
@@ -85,33 +84,6 @@ func TestStoredRuleWithMisleadingPathsOnlyWarns(t *testing.T) {
 		warnings := fmt.Sprint(admin.OK("PUT", "/posts/_settings", "{"+change+"}").Fields["warnings"])
 		if strings.Count(warnings, "two tests below the array members") != 1 {
 			t.Errorf("%s: got the warnings %s", change, warnings)
-		}
-	}
-}
-
-func TestAnyIsNotStoredDuringAnUpgrade(t *testing.T) {
-	receiver := resttest.NewReceiver(t)
-	s := apitest.StartWith(t, apitest.Options{Config: func(cfg *server.Config) {
-		receiver.Configure(cfg)
-		cfg.Node.MaxProtocol = 13
-	}})
-	a := resttest.NewModeledApp(&apitest.Rest{T: t, Server: s}, "upgrade", `{"version":1,"access":"owner","collections":{"orders":{}}}`)
-	const condition = "lines any (count > 1)"
-	order := resttest.UUIDOf(a.Rest, "POST", "/orders", `{"name":"x","lines":[{"count":2}]}`)
-	if got := apitest.Names(a.Query("/orders", condition)); got != "x" {
-		t.Errorf("got %q, want the order", got)
-	}
-	a.OK("POST", "/notifiers", `{"name":"web","provider":"noop"}`)
-	webhook, _ := a.Do("POST", a.ManagementPath+"/webhooks", a.Admin, fmt.Sprintf(`{"url":%q,"collection":"orders","ql":%q}`, receiver.URL, condition))
-	for place, response := range map[string]apitest.Response{
-		"rule":          a.Request("PUT", "/orders/_settings", `{"rules":{"read":"`+condition+`"}}`),
-		"constant rule": a.Request("PUT", "/orders/_settings", `{"rules":{"read":"true or `+condition+`"}}`),
-		"batch":         a.Request("POST", "/_batch", `{"operations":[{"method":"PUT","path":"/orders/`+order+`","body":{},"if":"`+condition+`"}]}`),
-		"notification":  a.Request("POST", "/devices;ql="+url.PathEscape(condition)+"/notifications", `{"payloads":{"web":"x"}}`),
-		"webhook":       webhook,
-	} {
-		if response.Status != 503 || !strings.Contains(response.Body, "protocol 14") {
-			t.Errorf("%s: got %d %s", place, response.Status, response.Body)
 		}
 	}
 }

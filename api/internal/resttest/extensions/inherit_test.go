@@ -8,7 +8,6 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/resttest"
-	"github.com/trellisdb/trellis/api/server"
 )
 
 // childOf returns the settings of a collection that inherits all access through one reference.
@@ -195,14 +194,4 @@ func TestStoredSubqueryWithoutConditionCausesWarning(t *testing.T) {
 	w.wantText("shop", `PUT /photos/_settings {"immutable":["post"]}`, 200, `"read":"post in (select uuid from posts)"`)
 	config := w.send("shop", "GET ~/config")
 	w.wantText("shop", "PUT ~/config "+resttest.RawData(t, config), 200, "the stored read rule still applies")
-}
-
-func TestInheritanceNeedsUpgradedCluster(t *testing.T) {
-	r := resttest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.Node.MaxProtocol = 13 }})
-	posts := `"posts": {` + rulesOf("true", "true") + `}`
-	app := resttest.NewModeledApp(r, "photos", ownerConfig(posts))
-	app.Manage("PUT", "/config", ownerConfig(posts+`, "photos": `+childOf("post", "posts")), 503)
-	for _, settings := range []string{childOf("post", "posts"), `{"rules": {"read": "true or readable(post)"}}`} {
-		wantResponse(t, app.Request("PUT", "/photos/_settings", settings), 503, "all nodes are upgraded")
-	}
 }

@@ -116,23 +116,6 @@ func TestAddSkipsAnEntityThatIsDeletedBeforeTheCommit(t *testing.T) {
 	}
 }
 
-// Replicas of protocol 13 cannot skip an increment, so the commit fails.
-func TestAddRestoresNothingDuringAnUpgrade(t *testing.T) {
-	before := new(atomic.Pointer[func()])
-	app := startWithFunctions(resttest.StartWith(t, apitest.Options{Config: func(c *server.Config) {
-		c.Node.MaxProtocol = 13
-		c.Proposer = func(p cluster.Proposer) cluster.Proposer { return commitInterceptor{p, before} }
-	}}), "")
-	post := resttest.UUIDOf(app.Rest, "POST", "/posts", `{"likes":1}`)
-	before.Store(new(func() { app.Request("DELETE", "/posts/"+post, "") }))
-	add := strconv.Quote("await c('posts').add('" + post + "', {likes: 1})")
-	app.Fails("POST", "/_functions/write", add, 404, "service_resource_not_found")
-	app.OK("POST", "/_functions/write", add)
-	if got := app.Request("GET", "/posts/"+post, ""); got.Status != 404 {
-		t.Errorf("got %s, want no post", got.Body)
-	}
-}
-
 func TestMutationKeepsTheCreationTimeOfAMovedEntity(t *testing.T) {
 	s := resttest.NewShop(t, resttest.Evaluators+`export const check = before('checked', () => {})`)
 	s.AsAdmin("PUT", "/todos/"+missingUUID+"?strict=true", `{"created":1000,"title":"a"}`)

@@ -2,8 +2,6 @@ package extensions_test
 
 import (
 	"errors"
-	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -11,6 +9,7 @@ import (
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node/recovery"
 	"github.com/trellisdb/trellis/raftfsm/verify"
@@ -52,77 +51,33 @@ func restoreOldBackup(t *testing.T, name, dir string) error {
 	return err
 }
 
-func TestOldBackupsAreRejected(t *testing.T) {
-	t.Parallel()
-	for name, want := range map[string]struct{ release, reason string }{
-		"release-0.1.0/backup.tar":  {"0.3", "backup has protocol 9"},
-		"upgraded/backup-0.2.1.tar": {"0.3", `collection "books"`},
-		"upgraded/backup-0.3.0.tar": {"0.4", "backup has protocol 12"},
-	} {
-		dir := filepath.Join(t.TempDir(), "restored")
-		message := fmt.Sprint(restoreOldBackup(t, name, dir))
-		if !strings.Contains(message, "backup requires Trellis "+want.release) || !strings.Contains(message, want.reason) {
-			t.Errorf("%s: got %s, want release %s and %q", name, message, want.release, want.reason)
-		}
-		if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {
-			t.Errorf("%s: the directory was not deleted: %v", name, err)
-		}
-	}
-}
-
-func TestOldDataDirectoryIsRejectedUnchanged(t *testing.T) {
-	t.Parallel()
-	dir := resttest.OldDataDirectory(t, "upgraded/data-0.3.0.tar")
-	// Opening Pebble replaces its bookkeeping files, and may compact the tables of the Raft log.
-	contents := func() map[string]string {
-		files := map[string]string{}
-		for _, pattern := range []string{"*", "state/*.sst"} {
-			paths, _ := filepath.Glob(filepath.Join(dir, pattern))
-			for _, path := range paths {
-				data, _ := os.ReadFile(path) // A directory has no contents.
-				files[path] = string(data)
-			}
-		}
-		return files
-	}
-	before := contents()
-	for range 2 {
-		_, err := apitest.OpenWith(dir, apitest.Options{Empty: true, Direct: true})
-		if message := fmt.Sprint(err); !strings.Contains(message, "cluster uses protocol 12") || !strings.Contains(message, "to Trellis 0.4 first") {
-			t.Fatalf("got %s, want the remedy", message)
-		}
-	}
-	after := contents()
-	for path, want := range before {
-		if after[path] != want {
-			t.Errorf("%s has changed", path)
-		}
-	}
-}
-
 func TestUpgradedDataDirectoryOpens(t *testing.T) {
 	t.Parallel()
-	wantUpgradedData(t, resttest.OldDataDirectory(t, "upgraded/data-0.4.0.tar"))
+	for _, release := range []string{"0.3.0", "0.4.0"} {
+		wantUpgradedData(t, resttest.OldDataDirectory(t, "upgraded/data-"+release+".tar"))
+	}
 }
 
 func TestUpgradedBackupIsRestored(t *testing.T) {
 	t.Parallel()
-	dir := filepath.Join(t.TempDir(), "restored")
-	if err := restoreOldBackup(t, "upgraded/backup-0.4.0.tar", dir); err != nil {
-		t.Fatal(err)
+	for _, release := range []string{"0.2.1", "0.3.0", "0.4.0"} {
+		dir := filepath.Join(t.TempDir(), "restored")
+		if err := restoreOldBackup(t, "upgraded/backup-"+release+".tar", dir); err != nil {
+			t.Fatal(err)
+		}
+		wantUpgradedData(t, dir)
 	}
-	wantUpgradedData(t, dir)
 }
 
-// wantUpgradedData starts a server on data that release 0.1.0 wrote and that 0.2.1, 0.3.0
-// and 0.4.0 upgraded, and reads, changes and verifies the data.
+// wantUpgradedData starts a server on data that release 0.1.0 wrote and that later releases
+// upgraded, and reads, changes and verifies the data.
 func wantUpgradedData(t *testing.T, dir string) {
 	s, err := apitest.OpenWith(dir, apitest.Options{Empty: true, Direct: true, Config: func(c *server.Config) { c.Directory.NewApplicationQuota = 1 }})
 	if err != nil {
 		t.Fatal(err)
 	}
 	apitest.Cleanup(t, func() { _ = s.Close() })
-	waittest.Until(t, "the protocol is raised", func() bool { return s.Node.Protocol() == entity.Protocol })
+	waittest.Until(t, "the protocol is raised", func() bool { return s.Node.Protocol() == protocol.Newest })
 	w := &apitest.World{T: t, Server: s}
 	w.Login("dana", apitest.Password)
 	w.OK(resttest.PasswordGrant(s.App+"/token", "ann", apitest.Password, ""))
@@ -156,4 +111,18 @@ func TestExportOfFirstReleaseIsImported(t *testing.T) {
 		manageSite(c.SiteClient, "POST", sandboxManagement+"/import?part="+part, "application/x-ndjson", export, 200)
 	}
 	wantFirstReleaseData(c)
+}
+
+func TestBackupOfFirstReleaseIsRestored(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "restored")
+	if err := restoreOldBackup(t, "release-0.1.0/backup.tar", dir); err != nil {
+		t.Fatal(err)
+	}
+	s, err := apitest.OpenWith(dir, apitest.Options{Empty: true, Direct: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	apitest.Cleanup(t, func() { _ = s.Close() })
+	wantFirstReleaseData(quotaClient{resttest.SiteClient{Rest: &apitest.Rest{T: t, Server: s}}})
 }

@@ -377,8 +377,3 @@ func TestUploadAboveGuestBytesIsNotCreated(t *testing.T) {
 	wantStatus(t, "small file", resttest.PostUpload(e.As(""), e.App+"/devices", 1000), 201, "")
 	wantStatus(t, "user", resttest.PostUpload(e.signUp("ann"), e.App+"/devices", 2000), 201, "")
 }
-
-func TestResumableUploadNeedsProtocol14(t *testing.T) {
-	r := resttest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.Node.MaxProtocol = 13 }})
-	wantStatus(t, "POST", resttest.PostUpload(r.As(""), r.App+"/clips", 5), 501, "")
-}

@@ -19,7 +19,6 @@ import (
 	"github.com/trellisdb/trellis/internal/testutil/testscale"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // racingShop is a shop in which a test can delay a command of a deployment.
@@ -47,17 +46,7 @@ func (s *racingShop) config() string {
 	return fmt.Sprint(s.OK(s.manage("GET", "/config", nil)).Get("data"))
 }
 
-// forEachProtocol runs a test under protocol 13, in which the API guards the roles, and under the
-// current one, in which the state machine does.
-func forEachProtocol(t *testing.T, test func(*testing.T, *racingShop)) {
-	for _, protocol := range []uint32{13, entity.Protocol} {
-		t.Run(fmt.Sprint("protocol ", protocol), func(t *testing.T) { test(t, newRacingShopAt(t, protocol)) })
-	}
-}
-
-func newRacingShop(t *testing.T) *racingShop { return newRacingShopAt(t, entity.Protocol) }
-
-func newRacingShopAt(t *testing.T, protocol uint32) *racingShop {
+func newRacingShop(t *testing.T) *racingShop {
 	s := new(racingShop)
 	before := func(_ context.Context, cmd command.Command) error {
 		if f := s.before.Load(); f != nil {
@@ -66,7 +55,6 @@ func newRacingShopAt(t *testing.T, protocol uint32) *racingShop {
 		return nil
 	}
 	w := apitest.NewWorldWith(t, apitest.Options{Direct: true, Config: func(c *server.Config) {
-		c.Node.MaxProtocol = protocol
 		c.TestExtension = func(h *ext.Host) {
 			h.Commands.Wrap(func(next cluster.Proposer) cluster.Proposer { return gate{next, before} })
 		}
@@ -132,10 +120,7 @@ var conflictingChanges = map[string]func(*racingShop){
 
 func TestChangeDuringBuildFailsDeployment(t *testing.T) {
 	t.Parallel()
-	forEachProtocol(t, testChangeDuringBuildFailsDeployment)
-}
-
-func testChangeDuringBuildFailsDeployment(t *testing.T, s *racingShop) {
+	s := newRacingShop(t)
 	for name, change := range conflictingChanges {
 		t.Log(name)
 		var want string
@@ -155,10 +140,7 @@ func testChangeDuringBuildFailsDeployment(t *testing.T, s *racingShop) {
 
 func TestChangeThatRacesWithDeploymentIsKept(t *testing.T) {
 	t.Parallel()
-	forEachProtocol(t, testChangeThatRacesWithDeploymentIsKept)
-}
-
-func testChangeThatRacesWithDeploymentIsKept(t *testing.T, s *racingShop) {
+	s := newRacingShop(t)
 	for _, c := range []struct {
 		kind        command.Kind
 		collections string

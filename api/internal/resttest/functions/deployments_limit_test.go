@@ -3,7 +3,6 @@ package functions_test
 import (
 	"fmt"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -11,11 +10,9 @@ import (
 	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
-	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // costlyBoxes is the number of boxes, which have thousands of index entries in the copy of a build.
-// Under protocol 13, one write may change only about half of them.
 const costlyBoxes = 14
 
 // costlyBuild is a shop whose deployment has copied everything, but cannot activate yet.
@@ -29,9 +26,8 @@ type costlyBuild struct {
 // startCostlyBuild stores the boxes x0, x1, … in addition to 1,001 cheap cubes, and deploys 16
 // composite indexes on their arrays with the given query parameters. The room "attic" has one
 // dependent, which is connected to all boxes.
-func startCostlyBuild(t *testing.T, protocol uint32, parameters string) *costlyBuild {
+func startCostlyBuild(t *testing.T, parameters string) *costlyBuild {
 	s, awaitBuilt, release := newHeldShop(t, func(c *server.Config) {
-		c.Node.MaxProtocol = protocol
 		// The costly writes wait for each other, which takes long under the race detector.
 		c.API.RequestTimeout = time.Minute
 		c.Node.ProposeTimeout = time.Minute
@@ -84,9 +80,9 @@ func (b *costlyBuild) awaitCascade() {
 	})
 }
 
-// TestBuildRejectsNoWrite repeats the writes that the leader must reject under protocol 13.
+// TestBuildRejectsNoWrite sends writes whose work on the copies exceeds the budget of a command.
 func TestBuildRejectsNoWrite(t *testing.T) {
-	b := startCostlyBuild(t, entity.Protocol, "")
+	b := startCostlyBuild(t, "")
 	b.OK(resttest.ShopRequest(b.LeeToken, "POST", "/_batch", batchOf(costlyBoxes, `{"method": "PUT", "path": "/boxes/x%d", "body": {"n": 2}}`)))
 	b.AsAdmin("DELETE", "/rooms/attic", nil)
 	b.awaitCascade()
@@ -97,78 +93,4 @@ func TestBuildRejectsNoWrite(t *testing.T) {
 		t.Errorf("%s boxes remain, want 1", got)
 	}
 	checkConsistency(b.Shop)
-}
-
-func TestBuildLimitsTheWorkOfOneWrite(t *testing.T) {
-	b := startCostlyBuild(t, 13, "")
-	const (
-		deletion = `{"method": "DELETE", "path": "/boxes/x%d"}`
-		update   = `{"method": "PUT", "path": "/boxes/x%d", "body": {"n": 2}}`
-	)
-	costly := map[string]apitest.Call{
-		"batch of deletions": resttest.ShopRequest(b.AdminToken, "POST", "/_batch", batchOf(costlyBoxes, deletion)),
-		"user's batch":       resttest.ShopRequest(b.LeeToken, "POST", "/_batch", batchOf(costlyBoxes, update)),
-		"failing batch":      resttest.ShopRequest(b.AdminToken, "POST", "/_batch", batchOf(costlyBoxes, update, `{"method": "DELETE", "path": "/boxes/absent"}`)),
-		"connections":        resttest.ShopRequest(b.AdminToken, "POST", "/_batch", batchOf(costlyBoxes, `{"method": "POST", "path": "/boxes/x%d/likes/cubes/c0"}`)),
-		"delete by query":    resttest.ShopRequest(b.AdminToken, "DELETE", "/boxes?limit=100&ql=a%3D'1'", nil),
-		"update by query":    resttest.ShopRequest(b.AdminToken, "PUT", "/boxes?limit=100&ql=select+*", `{"n": 2}`),
-		"mutation":           b.Eval("write", "for (const box of await c('boxes').all()) await c('boxes').update(box.uuid, {n: 2})"),
-		"import":             {Method: "POST", Path: resttest.ShopManagement + "/import?part=edges", Token: b.AdminToken, Body: b.export},
-	}
-	for name, call := range costly {
-		a := b.Request(call)
-		if a.Status != 503 || a.Header.Get("Retry-After") == "" || !strings.Contains(a.Text, "while a deployment is building") {
-			t.Errorf("%s: got %d %.300s, want 503 with Retry-After", name, a.Status, a.Text)
-		}
-	}
-	if got := b.Server.Metric(t, "trellis_build_limited_writes_total"); got < float64(len(costly)) {
-		t.Errorf("the metric counts %v writes, want %d", got, len(costly))
-	}
-	if got := b.countBoxes(); got != fmt.Sprint(costlyBoxes) {
-		t.Errorf("%s boxes remain after the rejected writes, want %d", got, costlyBoxes)
-	}
-
-	b.AsAdmin("POST", "/_batch", batchOf(500, `{"method": "PUT", "path": "/cubes/c%d", "body": {"n": 2}}`))
-	b.AsAdmin("POST", "/_batch", batchOf(500, `{"method": "DELETE", "path": "/cubes/c%d"}`))
-	var writers sync.WaitGroup
-	for i := range costlyBoxes {
-		writers.Go(func() {
-			a, err := b.Try(resttest.ShopRequest(b.AdminToken, "DELETE", fmt.Sprint("/boxes/x", i), nil))
-			if err != nil || a.Status != 200 {
-				t.Errorf("concurrent deletion: got %d %.300s, %v", a.Status, a.Text, err)
-			}
-		})
-	}
-	writers.Wait()
-	b.release()
-	b.AwaitDeployment("active")
-	b.WantCubesTotal(501)
-	checkConsistency(b.Shop)
-}
-
-func TestCascadeFinishesWithinTheLimitOfADryRun(t *testing.T) {
-	b := startCostlyBuild(t, 13, "dryRun=true")
-	b.AsAdmin("DELETE", "/rooms/"+b.room, nil)
-	b.awaitCascade()
-	if b.Server.Metric(t, "trellis_build_limited_writes_total") == 0 {
-		t.Error("one step of the cascade has deleted all boxes")
-	}
-	b.release()
-	b.AwaitDeployment("passed")
-	if got := b.countBoxes(); got != "0" {
-		t.Errorf("%s boxes remain, want 0", got)
-	}
-	checkConsistency(b.Shop)
-}
-
-func TestCascadeThatCannotProceedFailsTheBuild(t *testing.T) {
-	if testing.Short() {
-		t.Skip("the leader rejects 13 expensive steps")
-	}
-	b := startCostlyBuild(t, 13, "")
-	b.AsAdmin("DELETE", "/rooms/attic", nil)
-	if d := b.AwaitDeployment("failed"); !strings.Contains(fmt.Sprint(d["error"]), "a cascade had to delete") {
-		t.Errorf("got %v, want an error about the cascade", d)
-	}
-	b.awaitCascade()
 }

@@ -12,7 +12,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/resttest"
-	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/internal/protocol"
 )
 
 const timeSchema = `"schema": {"properties": {"at": {"type": "string", "format": "date-time"}}}`
@@ -223,7 +223,7 @@ func TestTimesAndNowDependOnTheProtocol(t *testing.T) {
 		mentions(s.Shop, s.OK(s.Deploys("dryRun=true", collections, "")), `"changes":[]`)
 		created := s.AsAdmin("POST", "/calls", withTimes(`{"at": "$W"}`))
 		invalid := resttest.ShopRequest(s.Acme.User, "POST", "/posts", `{"at": "2020-01-04T99:99:99Z"}`)
-		if s.Node.Protocol() == entity.Protocol {
+		if s.Node.Protocol() == protocol.Newest {
 			mentions(s.Shop, created, withTimes("$S"))
 			s.Rejected("401 unauthorized", invalid)
 			return

@@ -7,7 +7,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/resttest"
-	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/internal/protocol"
 )
 
 // TestBackgroundWorkDependsOnTheProtocol submits work that a leader of release 0.4 would run
@@ -43,7 +43,7 @@ func TestBackgroundWorkDependsOnTheProtocol(t *testing.T) {
 			{unsupported, s.manage("POST", "/deployments?dryRun=true", apitest.Object{"functions": apitest.Object{"code": resttest.Prelude + migration}})},
 			{unsupported, resttest.Confirmed(s.Deployment(migration))},
 		} {
-			if s.Node.Protocol() == entity.Protocol {
+			if s.Node.Protocol() == protocol.Newest {
 				s.OK(c.call)
 			} else {
 				s.Fails(c.want, "protocol 14", c.call)

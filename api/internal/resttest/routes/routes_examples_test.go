@@ -22,6 +22,7 @@ import (
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/internal/objects"
 	"github.com/trellisdb/trellis/internal/objects/objectstest"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node/nodetest"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -130,7 +131,7 @@ func adjustSystemExamples() {
 		name := f.value("unique")
 		f.app["node"] = name
 		f.propose(entity.Management, command.PutMember{Member: entity.Member{
-			ID: entity.NodeID(name), State: entity.Active, ClusterAddr: "127.0.0.1:1", GossipAddr: "127.0.0.1:1", Protocol: entity.Protocol,
+			ID: entity.NodeID(name), State: entity.Active, ClusterAddr: "127.0.0.1:1", GossipAddr: "127.0.0.1:1", Protocol: protocol.Newest,
 		}})
 	}}
 	adjust("PUT /system/cluster/nodes/{node}/drain", absentNode)
@@ -258,17 +259,7 @@ func adjustJobExamples() {
 	for _, path := range []string{route.Org + "/export", route.App + "/export"} {
 		adjust("POST "+path, routeExample{alwaysFails: "501"})
 	}
-	oldExport := routeExample{before: func(f *fixture) { // Only earlier releases create such a job.
-		org, _ := entity.ParseID(f.do("GET", route.Org, "").Str("organization", "uuid"))
-		job := entity.Job{ID: entity.NewID(), Kind: entity.JobExport, State: entity.JobFinished, Organization: org, Files: 1}
-		put := command.PutJob{Job: job, Files: []entity.JobFile{{State: entity.JobFinished}}}
-		if _, err := cluster.Do(f.t.Context(), f.Node, command.Unrestricted(), entity.Management, put); err != nil {
-			f.t.Fatal(err)
-		}
-		f.app["job"] = job.ID.String()
-	}}
-	adjust("GET "+route.Org+"/export/{job}", oldExport)
-	adjust("GET "+route.Org+"/export/{job}/files", oldExport)
+	adjust("GET "+route.Org+"/export/{job}", routeExample{path: route.Org + "/export/" + unknownID, alwaysFails: "501"})
 	adjust("POST "+route.App+"/import", routeExample{query: "part=entities"})
 	startUpload := func(f *fixture, size int) {
 		f.app["job"] = f.do("POST", imports, fmt.Sprintf(`{"collection": "items", "format": "json", "size": %d}`, size)).Str("entities", 0, "uuid")

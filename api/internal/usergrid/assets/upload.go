@@ -233,12 +233,12 @@ func (m *formMeter) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// digest returns a checksum of the upload. It omits the file name, so that a retry matches an
-// attempt that a node of version 0.1 received.
+// digest returns a checksum of the upload. Stored idempotency records contain it, so it must not
+// change.
 func (in *receivedUpload) digest() []byte {
 	h := sha256.New()
 	part := func(s string) { _, _ = fmt.Fprintf(h, "%d %s", len(s), s) } // hash.Write never returns an error.
-	if in.strict {                                                       // Version 0.1 interprets the form differently, so its result must not be replayed.
+	if in.strict {
 		part("strict")
 	}
 	if in.form != nil {

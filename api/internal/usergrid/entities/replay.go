@@ -20,7 +20,7 @@ func (h *Handlers) Replay(req *wire.Request, rec *command.Record) (*wire.Respons
 	err := c.ReadLatest(func(v *storage.View) error {
 		page := c.NewPageWriter(v, &query.Request{Query: &ql.Query{}}, resp, func(typ *schema.Type) string { return "/" + typ.Collection })
 		for i, collection := range rec.Collections {
-			typ, err := c.TypeOf(v, collection) // A record that release 0.2 stored may lack the collection.
+			typ, err := c.TypeOf(v, collection)
 			if err != nil {
 				return err
 			}

@@ -37,7 +37,7 @@ type taskResponse struct {
 // completion, or it would leave unreachable data behind.
 func cancellable(kind string) bool {
 	switch kind {
-	case entity.TaskReindex, entity.TaskClear, entity.TaskImport, entity.TaskExport, entity.TaskImportFile, entity.TaskExportFile:
+	case entity.TaskReindex, entity.TaskClear, entity.TaskImportFile, entity.TaskExportFile:
 		return true
 	}
 	return false

@@ -124,11 +124,6 @@ func (c *call) validateQuery(token *pathToken, strict bool) error {
 	if err != nil {
 		return err
 	}
-	if q.HasElement { // Any node can become the leader that sends the notification.
-		if err := entity.CheckNewSyntax(c.Config.Protocol()); err != nil {
-			return err
-		}
-	}
 	lenient, err := targetQuery(token.Query)
 	if err != nil {
 		return err

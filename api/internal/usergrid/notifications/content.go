@@ -4,8 +4,8 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/document"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/storage"
-	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // contentProperties lists the properties of a message for all notifiers. In a notification that has
@@ -24,8 +24,8 @@ func hasContent(object []byte) bool {
 // checkContent validates the message that results from applying doc to the stored properties of a
 // notification, which are nil for a new one.
 func (c *call) checkContent(stored []byte, doc *document.Document) error {
-	if used := c.Config.Protocol(); used < entity.PushProtocol {
-		return fault.New(fault.NotImplemented, `notification without "payloads" needs protocol %d, but the cluster uses protocol %d; retry after all nodes are upgraded`, entity.PushProtocol, used)
+	if used := c.Config.Protocol(); !protocol.PlainMessages.In(used) {
+		return fault.New(fault.NotImplemented, `notification without "payloads" needs protocol %d, but the cluster uses protocol %d; retry after all nodes are upgraded`, protocol.PlainMessages, used)
 	}
 	var content jsontext.Builder
 	for _, name := range contentProperties {

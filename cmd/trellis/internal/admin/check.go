@@ -51,6 +51,7 @@ func check(ctx context.Context, dir string, out io.Writer) (err error) {
 	cfg := storage.DefaultConfig(dir)
 	cfg.Log = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError}))
 	cfg.Existing = true
+	cfg.CheckOld = raftfsm.CheckOld
 	cfg.Halt = func(err error) {
 		fmt.Fprintln(os.Stderr, "trellis: check:", err)
 		os.Exit(1)
@@ -60,8 +61,12 @@ func check(ctx context.Context, dir string, out io.Writer) (err error) {
 		return fmt.Errorf("check: open storage: %w", err)
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
-	if err := raftfsm.CheckStore(store); err != nil {
+	isOld, err := raftfsm.CheckStore(store)
+	if err != nil {
 		return fmt.Errorf("check: %w", err)
+	}
+	if isOld {
+		return errors.New("check: the data directory is from before Trellis 0.4; start and stop this version once, which converts it")
 	}
 
 	view := store.State().View(entity.System)

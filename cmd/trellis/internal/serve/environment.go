@@ -13,7 +13,6 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/internal/fault"
 )
 
@@ -55,9 +54,7 @@ func CheckVariables(environment, known []string) error {
 			continue
 		}
 		key := KeyOf(name)
-		if err := server.CheckNotRemoved(key); err != nil {
-			errs = append(errs, fmt.Errorf("environment variable %s: %w", name, err))
-		} else if !slices.Contains(known, key) || name != VariableOf(key) {
+		if !slices.Contains(known, key) || name != VariableOf(key) {
 			errs = append(errs, fmt.Errorf("unknown environment variable %s%s", name, suggest(VariableOf(key), known, VariableOf)))
 		}
 	}
@@ -115,10 +112,7 @@ func readSettingOrigins(path string, known []string) (settingOrigins, error) {
 		key := root.Content[i]
 		value := root.Content[i+1]
 		origin := fmt.Sprintf("%s:%d", path, key.Line)
-		removed := server.CheckNotRemoved(key.Value)
 		switch {
-		case removed != nil:
-			errs = append(errs, fmt.Errorf("%s: %w", origin, removed))
 		case !slices.Contains(known, key.Value):
 			errs = append(errs, fmt.Errorf("%s: unknown key %q%s", origin, key.Value, suggest(key.Value, known, strings.Clone)))
 		case key.Value == "config":

@@ -47,30 +47,6 @@ func TestInvalidSettingErrorsIncludeOrigin(t *testing.T) {
 	}
 }
 
-// TestRemovedSettingsNameTheAlternative covers the command's sources of settings.
-// TestStartRejectsInvalidConfig covers trellis.Config.Settings.
-func TestRemovedSettingsNameTheAlternative(t *testing.T) {
-	for key, alternative := range map[string]string{
-		"export-endpoint":    "trellis export",
-		"push-gcm-endpoint":  "serviceAccount",
-		"push-workers-apple": "push-in-flight",
-	} {
-		t.Run(key, func(t *testing.T) {
-			cmd := Command()
-			cmd.SetArgs([]string{"--" + key + "=1"})
-			cmd.SilenceUsage, cmd.SilenceErrors = true, true
-			flagErr := cmd.ExecuteContext(t.Context())
-			_, fileErr := configure(t, key+": 1\n")
-			_, variableErr := configure(t, "", VariableOf(key)+"=1")
-			for source, err := range map[string]error{"flag": flagErr, "file": fileErr, "variable": variableErr} {
-				if err == nil || !strings.Contains(err.Error(), key+`" was removed`) || !strings.Contains(err.Error(), alternative) {
-					t.Errorf("%s: got %v, want an error that names the setting and %q", source, err, alternative)
-				}
-			}
-		})
-	}
-}
-
 // TestUnrelatedVariablesAreIgnored verifies that a node starts despite the environment variables of
 // other commands and the variables that Kubernetes sets for a service named trellis.
 func TestUnrelatedVariablesAreIgnored(t *testing.T) {

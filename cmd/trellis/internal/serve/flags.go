@@ -1,11 +1,8 @@
 package serve
 
 import (
-	"cmp"
-	"errors"
 	"time"
 
-	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/trellisdb/trellis/api/server"
@@ -41,12 +38,4 @@ func addServeFlags(fs *pflag.FlagSet) {
 			fs.Lookup(s.Key).NoOptDefVal = s.Bare
 		}
 	}
-}
-
-// explainRemovedFlag replaces the error for an unknown flag if the flag is a removed setting.
-func explainRemovedFlag(_ *cobra.Command, err error) error {
-	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
-		return cmp.Or(server.CheckNotRemoved(unknown.GetSpecifiedName()), err)
-	}
-	return err
 }

@@ -59,7 +59,6 @@ registration, new applications and administrator passwords.`,
 		Args: cobra.NoArgs,
 	}
 	addServeFlags(cmd.Flags())
-	cmd.SetFlagErrorFunc(explainRemovedFlag)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		cfg, err := loadConfig(cmd.Flags())
 		if err != nil {

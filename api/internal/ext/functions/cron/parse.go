@@ -56,8 +56,6 @@ type Schedule struct {
 	// Ambiguous is set if release 0.2 accepts the schedule, but combines its day fields differently
 	// than Linux does. It then keeps the meaning of 0.2, because that release may have stored it.
 	Ambiguous bool
-	// Relative is set if the schedule has L or #, which releases before 0.5 reject.
-	Relative bool
 
 	extended  bool                // whether the schedule has syntax that release 0.2 rejects
 	values    [len(fields)]uint64 // bit set for each field
@@ -150,7 +148,6 @@ func (s *Schedule) addItem(i int, item string) error {
 	default:
 		return s.addRange(i, item)
 	}
-	s.Relative = true
 	s.extended = true
 	return nil
 }

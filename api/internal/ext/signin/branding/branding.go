@@ -6,7 +6,6 @@ import (
 	"maps"
 	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/base/email"
@@ -89,18 +88,13 @@ func encodeMessages(b *accounts.Branding) (string, error) {
 }
 
 // Patch validates b, except as [CheckLinks] does, and returns the patch that replaces the branding
-// in an application's record. It returns an IllegalArgument error if b is invalid, a
-// ForbiddenOperation error if b has templates or links but the organization may not use any, and a
-// NotImplemented error if the cluster's protocol is too old for b.
-func Patch(ctx context.Context, s *accounts.Accounts, app *directory.Application, b *accounts.Branding, protocol uint32) (directory.Fields, error) {
+// in an application's record. It returns an IllegalArgument error if b is invalid, and a
+// ForbiddenOperation error if b has templates or links but the organization may not use any.
+func Patch(ctx context.Context, s *accounts.Accounts, app *directory.Application, b *accounts.Branding) (directory.Fields, error) {
 	if err := check(b); err != nil {
 		return nil, err
 	}
-	// A node of release 0.4 validates the name again when it sends an email, and would reject it.
-	if protocol < 14 && strings.Contains(b.DisplayName, "’") {
-		return nil, fault.New(fault.NotImplemented, "branding.displayName: the character ’ needs protocol 14, but the cluster uses protocol %d; use ', or retry after all nodes are upgraded", protocol)
-	}
-	values, err := encodeEmails(ctx, s, app, b, protocol)
+	values, err := encodeEmails(ctx, s, app, b)
 	if err != nil {
 		return nil, err
 	}

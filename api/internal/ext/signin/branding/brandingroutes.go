@@ -59,7 +59,7 @@ func setBranding(h *ext.Host, c *route.Call) (*wire.Response, error) {
 	if err := CheckLinks(&b, allow); err != nil {
 		return nil, err
 	}
-	patch, err := Patch(c.Req.Context(), h.Accounts, c.App, &b, h.Node.Protocol())
+	patch, err := Patch(c.Req.Context(), h.Accounts, c.App, &b)
 	if err != nil {
 		return nil, err
 	}

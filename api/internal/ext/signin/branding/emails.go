@@ -68,7 +68,7 @@ func CheckLinks(b *accounts.Branding, allow redirect.Allow) error {
 }
 
 // encodeEmails returns the properties that store the templates and links of b.
-func encodeEmails(ctx context.Context, s *accounts.Accounts, app *directory.Application, b *accounts.Branding, protocol uint32) (map[string]string, error) {
+func encodeEmails(ctx context.Context, s *accounts.Accounts, app *directory.Application, b *accounts.Branding) (map[string]string, error) {
 	text, err := b.EncodeEmails()
 	if err != nil {
 		return nil, err
@@ -85,17 +85,5 @@ func encodeEmails(ctx context.Context, s *accounts.Accounts, app *directory.Appl
 			return nil, fault.New(fault.ForbiddenOperation, "branding.templates: organization %s may not use its own email templates or links; the operator must add it to the setting mail-template-orgs", app.OrganizationName)
 		}
 	}
-	usesLanguages := b.Language != "" || len(b.Translations) > 0
-	if protocol >= 14 || (text == "" && !usesLanguages) {
-		return map[string]string{directory.Emails: text, directory.EmailTemplates: ""}, nil
-	}
-	// A node of release 0.4 would ignore the new properties, and drop emails with a new template.
-	stored, err := accounts.BrandingOf(app)
-	if err != nil {
-		return nil, err
-	}
-	if usesLanguages || len(b.Links) > 0 || !maps.Equal(b.Templates, stored.Templates) {
-		return nil, fault.New(fault.NotImplemented, "branding: changing email templates, links or languages needs protocol 14, but the cluster uses protocol %d; retry after all nodes are upgraded", protocol)
-	}
-	return map[string]string{}, nil
+	return map[string]string{directory.Emails: text, directory.EmailTemplates: ""}, nil
 }

@@ -4,10 +4,11 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 )
 
 func TestAuthMethodWaitsForTheUpgrade(t *testing.T) {
-	s := Settings{protocol: func() uint32 { return authMethodProtocol - 1 }}
+	s := Settings{protocol: func() uint32 { return uint32(protocol.TokenAuthMethod) - 1 }}
 	if err := s.CheckProvider(t.Context(), &Provider{}); err != nil {
 		t.Errorf("without the setting: %v", err)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/ext/signin/idp"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -25,10 +26,6 @@ const facebookName = "facebook"
 
 // authMethodKey is the JSON name of [Provider.AuthMethod].
 const authMethodKey = "token_endpoint_auth_method"
-
-// authMethodProtocol is the first protocol whose nodes all accept [authMethodKey]. An older node
-// cannot render the sign-in page of an application that has the setting.
-const authMethodProtocol = 16
 
 // usergridProviders returns the names of the identity providers that Usergrid supports. For
 // compatibility, their settings are stored even if they are insufficient to verify tokens.
@@ -162,8 +159,8 @@ func isIssuerURL(text string) bool {
 // address of the provider's issuer, and a NotImplemented error if some nodes could not read the
 // provider's settings.
 func (s Settings) CheckProvider(ctx context.Context, p *Provider) error {
-	if p.AuthMethod != "" && s.protocol() < authMethodProtocol {
-		return fault.New(fault.NotImplemented, "%s needs protocol %d; retry after all nodes are upgraded", authMethodKey, authMethodProtocol)
+	if p.AuthMethod != "" && !protocol.TokenAuthMethod.In(s.protocol()) {
+		return fault.New(fault.NotImplemented, "%s needs protocol %d; retry after all nodes are upgraded", authMethodKey, protocol.TokenAuthMethod)
 	}
 	if p.Issuer == "" || s.client == nil {
 		return nil

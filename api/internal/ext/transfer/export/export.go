@@ -155,7 +155,7 @@ func (e *exporter) application(migrations []transfer.Migration) error {
 		if err := e.addAppModel(&line); err != nil {
 			return err
 		}
-		line.Migrations = migrations // Release 0.3 reads them only here.
+		line.Migrations = migrations // The format documents them here too.
 		e.writer.Application(line)
 	}
 	for i := range collections {

@@ -16,7 +16,7 @@ import (
 // new application does not wait for a scan, because its first request enables counting.
 const usageSweepInterval = 5 * time.Minute
 
-// CountUsage returns the task kind that counts the data that applications stored before counting
+// CountUsage returns the conversion that counts the data that applications stored before counting
 // was enabled for them, for example in release 0.1.0. It runs in every partition, and counts one
 // application at a time. The task body is the ID of that application. The position within the
 // application is part of its [entity.Usage] record.
