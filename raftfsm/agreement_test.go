@@ -83,8 +83,11 @@ func (c *change) deleters() []command.Op {
 // effectOf applies a command without keeping its writes, and describes its rejection, or else the
 // stored entity and the number of queued calls.
 func (m *combinedModel) effectOf(cmd command.Command, c *change) string {
-	fork := NewBuildGuard(m.machine, nil).fork()
-	defer fork.tx.Batch.Close()
+	replayer := valueOrPanic(OpenReplayer(m.state, m.machine.cfg.Partition))
+	defer replayer.Close()
+	fork := replayer.machine
+	fork.tx.StartEntry(m.machine.tx.Index + 1)
+	fork.window.Advance(fork.tx.Index)
 	decoded := valueOrPanic(command.DecodeEntry(commandtest.Entry(cmd)))
 	out := valueOrPanic(fork.applyOnce(&decoded[0]))
 	if out.Fault != nil {

@@ -389,3 +389,35 @@ func TestCascadeClearsTheLongestList(t *testing.T) {
 		t.Errorf("got revision %d, want 2", e.Rev)
 	}
 }
+
+// costlyItems is the number of items whose removal from a copy exceeds the budget of one command.
+const costlyItems = 20
+
+// newBuildingFixture returns a fixture with a pending build, whose copy has 10,000 index entries
+// for each of the items 1 to costlyItems.
+func newBuildingFixture(t *testing.T) *fixture {
+	f := newFixture(t, testPartition, 0)
+	for id := 1; id <= costlyItems; id++ {
+		f.createItem(id, `{"a":[1,2,3,4,5],"b":[1,2,3,4,5],"c":[1,2,3,4,5],"d":[1,2,3,4,5]}`)
+	}
+	settings := compositeSettings()
+	settings.Collection = "items"
+	settings.Task = idOf(900)
+	configure := command.Configure{Collections: []command.CollectionChange{{Settings: settings}}}
+	f.must(command.SubmitDeployment{Ops: []command.Op{configure}, Migrated: []string{"items"}})
+	collection := f.peek("items").ID
+	for seq := entity.Seq(1); seq <= costlyItems; seq++ {
+		f.must(command.BuildStep{Deployment: 1, Collection: collection, Scans: true, After: seq - 1, Items: []command.BuildItem{{Seq: seq, Rev: seq}}})
+	}
+	return f
+}
+
+// deleteItems returns a request that applies the given operations, and then deletes a range of
+// items.
+func deleteItems(request, first, last int, before ...command.Op) command.Command {
+	batch := command.Batch{Ops: before}
+	for id := first; id <= last; id++ {
+		batch.Ops = append(batch.Ops, command.DeleteEntity{Collection: "items", Target: command.Target{ID: idOf(id)}})
+	}
+	return command.Command{Request: requestOf(request), Time: 5000, App: entity.FirstApp, Op: batch}
+}

@@ -20,22 +20,22 @@ import (
 )
 
 // entryAt returns a log entry with a command whose header has the given protocol, or none for 0.
-func entryAt(protocol uint32, index uint64, app entity.AppID, op command.Op) *raft.Log {
-	cmd := command.Command{Request: requestOf(int(index)), App: app, Protocol: protocol, Budget: command.DefaultBudget, Op: op}
+func entryAt(version uint32, index uint64, app entity.AppID, op command.Op) *raft.Log {
+	cmd := command.Command{Request: requestOf(int(index)), App: app, Protocol: version, Budget: command.DefaultBudget, Op: op}
 	return &raft.Log{Index: index, Term: 1, Data: command.AppendEntry(nil, []command.Command{cmd})}
 }
 
 func TestOldCommandHalts(t *testing.T) {
-	for protocol, ops := range map[uint32][]command.Op{
+	for version, ops := range map[uint32][]command.Op{
 		0:  {newItem(1, `{}`), command.SetProtocol{Version: 13}, command.PutMember{Member: entity.Member{State: entity.Active}}},
 		12: {newItem(1, `{}`), command.SetProtocol{Version: 12}},
 	} {
 		for _, op := range ops {
 			f := newFixture(t, testPartition, 0)
 			before := f.dump()
-			f.machine.Apply(entryAt(protocol, 1, 16, op))
+			f.machine.Apply(entryAt(version, 1, 16, op))
 			if !errors.Is(f.halted, protocol.ErrOldData) || !maps.Equal(before, f.dump()) {
-				t.Errorf("%T of protocol %d: halted with %v, want a halt without an effect", op, protocol, f.halted)
+				t.Errorf("%T of protocol %d: halted with %v, want a halt without an effect", op, version, f.halted)
 			}
 		}
 	}

@@ -328,8 +328,6 @@ declare interface Options {
      * timeout for each attempt, except for file transfers. Defaults to 20,000.
      */
     retryTimeout?: number;
-    /** @deprecated Use `retryTimeout`, which takes precedence if both are set. */
-    patience?: number;
     /** A replacement for the global `fetch`. */
     fetch?: typeof fetch;
     /** A replacement for the browser's passkey prompts, for React Native and other native apps. */

@@ -878,16 +878,8 @@ async function createUpload({ app, path }, size, metadata, { signal, idempotency
     signal,
     headers: { "Upload-Length": String(size), "Upload-Metadata": encoded }
   });
-  try {
-    const headers = await app.send("POST", path + "/_uploads", message);
-    const id = headers.get("Location")?.split("/_uploads/")[1];
-    return id && `${path}/_uploads/${id}`;
-  } catch (error) {
-    const mayLackEndpoint = [400, 401, 404, 405, 501].includes(error?.status);
-    const isInvalid = error?.property !== void 0;
-    if (!mayLackEndpoint || isInvalid || error instanceof SignedOutError) throw error;
-    return void 0;
-  }
+  const headers = await app.send("POST", path + "/_uploads", message);
+  return `${path}/_uploads/${headers.get("Location")?.split("/_uploads/")[1]}`;
 }
 async function sendChunks({ app }, upload, file, offset, { signal, onProgress }) {
   const timeout = app.session.transport.retryTimeout;
@@ -2061,7 +2053,7 @@ var Client = class {
       throw new TypeError("apiKey must not be empty, or combined with token or clientCredentials");
     this.authenticator = options.passkeyAuthenticator;
     this.session = new Session(
-      new Transport(nodes, options.retryTimeout ?? options.patience ?? 2e4, options.fetch),
+      new Transport(nodes, options.retryTimeout ?? 2e4, options.fetch),
       !credentials && !apiKey && (options.store ?? browserStore()) || memoryStore(),
       "trellis:" + nodes[0],
       apiKey ? () => apiKey : options.parent ?? options.token,
@@ -3884,9 +3876,9 @@ var Management = class extends Client {
     super(absoluteUrl(server), "/management", options);
     __publicField(this, "server");
     __publicField(this, "options");
-    const { nodes, retryTimeout, patience, fetch: fetch2 } = options;
+    const { nodes, retryTimeout, fetch: fetch2 } = options;
     this.server = absoluteUrl(server);
-    this.options = { nodes, retryTimeout, patience, fetch: fetch2 };
+    this.options = { nodes, retryTimeout, fetch: fetch2 };
   }
   get sessions() {
     return new Sessions(this, "/users/me/sessions");

@@ -778,7 +778,6 @@ function queryOf(key) {
 var CollectionCache = class {
   constructor(db, path) {
     __publicField(this, "db", db);
-    __publicField(this, "path", path);
     __publicField(this, "data", { entities: {}, results: {} });
     /** The results that `data` includes, but the store does not, oldest first. */
     __publicField(this, "unsaved", /* @__PURE__ */ new Map());
@@ -803,19 +802,10 @@ var CollectionCache = class {
     try {
       for (const [record, length, key] of await this.db.resultIndex()) {
         if (key && key === used) await this.db.touchResult([record, length, key]);
-        if (record.startsWith("result:[")) await this.upgrade(record);
       }
     } finally {
       this.adopt(await this.read());
     }
-  }
-  /** Converts a result of version 0.3, which stored the entities in each result. */
-  async upgrade(key) {
-    const { path, text } = queryOf(key);
-    if (path !== this.path || clausesOf(text).isAggregate) return;
-    const snapshot = await this.db.get(key);
-    await this.db.removeResult(key);
-    if (snapshot) await this.store(key, snapshot, true);
   }
   /** Stores the added results. */
   async save() {
@@ -824,11 +814,11 @@ var CollectionCache = class {
       await this.store(key, snapshot);
     }
   }
-  async store(key, snapshot, isOld = false) {
+  async store(key, snapshot) {
     let { data } = this;
     await this.db.setResult([this.key, JSON.stringify(snapshot).length, key], async () => {
       data = await this.read();
-      merge(data, key, snapshot, isOld);
+      merge(data, key, snapshot);
       return data;
     });
     this.adopt(data);
@@ -839,16 +829,16 @@ var CollectionCache = class {
     await this.db.removeResult(this.key, key);
   }
 };
-function merge(data, key, { rows, through }, isOld = false) {
+function merge(data, key, { rows, through }) {
   const { text } = queryOf(key);
-  if (!isOld) removeOmitted(data, text, rows);
+  removeOmitted(data, text, rows);
   const isSelection = !!clausesOf(text).columns;
   const members = rows.map((row) => {
     if (isSelection) return row;
     const { uuid, modified } = row;
     const { expand, distance: distance2, ...metadata } = row.metadata;
     const stored = data.entities[uuid];
-    if (!(isOld || metadata.truncated) || !stored || stored.entity.modified < modified)
+    if (!metadata.truncated || !stored || stored.entity.modified < modified)
       data.entities[uuid] = {
         entity: { ...row, metadata },
         through: Math.max(through, stored?.entity.modified === modified ? stored.through : 0)

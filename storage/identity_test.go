@@ -112,10 +112,8 @@ func TestOpenRejectsOtherFormatVersion(t *testing.T) {
 // whose protocol is too new or too old.
 func TestOpenRejectsUnsupportedProtocol(t *testing.T) {
 	for unsupported, want := range map[uint64]string{
-		protocol.Newest + 1: "upgrade this node",
-		12:                  "to Trellis 0.4 first",
-		11:                  "to Trellis 0.3 and then to 0.4 first",
-		10:                  "to Trellis 0.2, then to 0.3 and then to 0.4 first",
+		protocol.Newest + 1:      "upgrade this node",
+		protocol.OldestState - 1: "trellis export",
 	} {
 		disk := storagetest.NewDisk()
 		for _, used := range []uint64{protocol.Oldest, protocol.Newest, unsupported} {

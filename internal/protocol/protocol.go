@@ -29,8 +29,8 @@ const (
 var ErrOldData = errors.New("data is too old for this version of Trellis")
 
 // ExportRemedy is the remedy for data that predates [OldestState].
-const ExportRemedy = `start the build that wrote it, such as commit 1d0ac1b, run "trellis export" for each ` +
-	`application, and import the files with this version; see docs/operations/upgrade.md`
+const ExportRemedy = `open the data with the build that wrote it, such as commit 1d0ac1b, run "trellis export" ` +
+	`for each application, and import the files with this version; see docs/operations/upgrade.md`
 
 // Check returns a Conflict error if this binary cannot read the state of a cluster that uses the
 // given version. It accepts version 0, which means that the cluster has not chosen one yet.

@@ -169,7 +169,7 @@ func TestTarListsABackup(t *testing.T) {
 func TestOtherFormatsAreRejected(t *testing.T) {
 	newer := bytes.Replace(write(t), []byte(`"format": 4`), []byte(`"format": 5`), 1)
 	for text, want := range map[string]string{
-		"TRLBACK1" + strings.Repeat("\x00\x01", 1000): "restore an older backup with the build that wrote it",
+		"TRLBACK1" + strings.Repeat("\x00\x01", 1000): "trellis export",
 		string(newer): "use version 1.2.3",
 	} {
 		if _, err := read(strings.NewReader(text)); !fault.Is(err, fault.Corrupt) || !strings.Contains(err.Error(), want) {

@@ -122,7 +122,7 @@ func (a *Reader) readError(err error) error {
 	case !errors.Is(err, tar.ErrHeader):
 		return fmt.Errorf("backup: read %s: %w", a.name, err)
 	case a.name == manifestName:
-		return corrupt("file is not a backup of Trellis 0.1.0 or later; if it is older, restore it with the build that wrote it, and then %s", protocol.ExportRemedy)
+		return corrupt("file is not a backup of Trellis 0.1.0 or later; if it is older, %s", protocol.ExportRemedy)
 	}
 	return corrupt("malformed tar header for %s", a.name)
 }

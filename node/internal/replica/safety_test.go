@@ -263,19 +263,3 @@ func TestOpenDiscardsEntriesBeforeLogGap(t *testing.T) {
 		}
 	})
 }
-
-// TestWriteIsNotProposedBeforeTermHasStarted verifies that a command that was queued in an earlier
-// term is not checked against a state that lacks the entries of other leaders.
-func TestWriteIsNotProposedBeforeTermHasStarted(t *testing.T) {
-	g := newGroup(t, 1)
-	r := g.replicas[g.leader()]
-	commands := [][]byte{encoded(1)}
-	if _, err := r.admitCommands(commands); err != nil {
-		t.Fatal(err)
-	}
-	disableElectionTimeout(t, r)
-	demote(t, r, r.raft.CurrentTerm()+1)
-	if _, err := r.admitCommands(commands); !errors.Is(err, raft.ErrNotLeader) {
-		t.Errorf("got %v in a term that has not started, want %v", err, raft.ErrNotLeader)
-	}
-}

@@ -87,11 +87,7 @@ export class CollectionCache {
 }
 
 /** Replaces a result. */
-function merge(
-  data: StoredCollection,
-  key: string,
-  { rows, through }: Snapshot,
-): void {
+function merge(data: StoredCollection, key: string, { rows, through }: Snapshot): void {
   const { text } = queryOf(key)
   removeOmitted(data, text, rows)
   const isSelection = !!clausesOf(text).columns
