@@ -124,12 +124,11 @@ func TestOldSearchIndexIsRebuilt(t *testing.T) {
 		wantTerms := func(step string, want int) {
 			t.Helper()
 			terms := 0
-			for key := range f.dump() {
-				if keys.KindOf([]byte(key)) == keys.KindSearch {
-					terms++
-				}
-			}
 			view := f.state.View(testPartition)
+			lower, upper := keys.KindRange(testPartition, entity.FirstApp, keys.KindSearch)
+			if err := view.While(lower, upper, func(_, _ []byte) (bool, error) { terms++; return true, nil }); err != nil {
+				t.Fatal(err)
+			}
 			report, err := verify.Partition(t.Context(), view)
 			if err := errors.Join(err, view.Close()); err != nil || report.Found > 0 || terms != want {
 				t.Errorf("%s: got %d terms, want %d; verification: %v %v", step, terms, want, err, report.Problems)
