@@ -39,7 +39,6 @@ import (
 	"github.com/trellisdb/trellis/node/internal/verifier"
 	"github.com/trellisdb/trellis/node/recovery"
 	"github.com/trellisdb/trellis/node/tasks"
-	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -150,7 +149,7 @@ func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
 	n.cfg.Storage.SpoolFloor = cfg.MinFreeBytes / 2
 	n.cfg.Storage.Halt = cfg.Halt
 	n.cfg.Storage.ContainCorruption = true
-	n.cfg.Storage.CheckOld = raftfsm.CheckOld
+	n.cfg.Storage.CheckOld = func(old *storage.Store) error { return recovery.CheckUpgrade(ctx, old) }
 	store, err := storage.Open(n.cfg.Storage)
 	if err != nil {
 		return nil, fmt.Errorf("open data directory: %w", err)

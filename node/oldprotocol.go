@@ -11,13 +11,13 @@ import (
 // A cluster whose protocol predates [protocol.OldestPeer] is upgraded with a full stop. Its nodes
 // replay their logs and raise the protocol before they do anything else.
 
-// checkPeer returns an error if a running node is too old to work beside this one.
+// checkPeer returns an error if a running node is too old to share a cluster with this one.
 func checkPeer(p gossip.Peer) error {
 	if p.Protocol >= protocol.OldestPeer {
 		return nil
 	}
-	return fmt.Errorf("node %s runs Trellis %s, but a rolling upgrade covers only one release; stop all nodes, "+
-		"and then start each with this version; see docs/operations/upgrade.md", p.ID, p.Version)
+	return fmt.Errorf("node %s supports only protocol %d, but a rolling upgrade needs %d; stop all nodes, "+
+		"and then start each with this version; see docs/operations/upgrade.md", p.ID, p.Protocol, protocol.OldestPeer)
 }
 
 // checkFullStop returns an error if the cluster needs a full stop, but an old member is running. It
@@ -45,7 +45,7 @@ func (n *Node) checkFullStop() error {
 // AwaitProtocol blocks until the cluster uses at least [protocol.OldestPeer], or ctx is canceled.
 // The node must not serve clients before.
 func (n *Node) AwaitProtocol(ctx context.Context) error {
-	if err := n.tables.CheckProtocol(); err != nil {
+	if n.tables.CheckProtocol() != nil && !n.replicas.System().Standalone() {
 		n.log.Info("waiting for a majority of the nodes to run this version", "protocol", n.Protocol())
 	}
 	return n.waitUntil(ctx, "the cluster has raised its protocol", func() bool {

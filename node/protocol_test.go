@@ -115,7 +115,7 @@ func TestClusterOfAnOldProtocolOnlyManagesItself(t *testing.T) {
 			}
 		}
 
-		// The node refuses to start beside a member of an old release.
+		// The node does not start while a member runs an old release.
 		cluster, id := c.nodes[0].Cluster().ID, c.nodes[0].ID()
 		c.stop(0)
 		c.stop(1)
@@ -126,7 +126,7 @@ func TestClusterOfAnOldProtocolOnlyManagesItself(t *testing.T) {
 			Self: gossip.Peer{ID: id, Cluster: cluster, ClusterAddr: cfg.ClusterAddr, Version: "0.4.0", Protocol: protocol.Oldest},
 		})
 		must(t, err)
-		if err := c.launch(1, c.config(1, 3)); !strings.Contains(fmt.Sprint(err), "runs Trellis 0.4.0") {
+		if err := c.launch(1, c.config(1, 3)); !strings.Contains(fmt.Sprint(err), "supports only protocol 13") {
 			t.Errorf("got %v, want an error that names the old node", err)
 		}
 		must(t, old.Close(t.Context()))

@@ -55,7 +55,7 @@ func TestLegacyFingerprints(t *testing.T) {
 			t.Fatal(err)
 		}
 		want := string(binary.BigEndian.AppendUint32(nil, uint32(k.id))) + "\x00\x00\x00\x02" + ql.Format(q.Where) + tc.suffix
-		if got := string(scope.LegacyFingerprint()); got != want {
+		if got := string(scope.LegacyFingerprint(0)); got != want {
 			t.Errorf("%+v: got %q, want %q", tc, got, want)
 		}
 	}

@@ -291,12 +291,17 @@ func (s *Scope) Admit(row *Row) (bool, error) {
 // or the time. Index settings affect it only if they can affect the result.
 func (s *Scope) Fingerprint() []byte { return s.fingerprint }
 
+// LegacyPlans is the number of index plans for which a position of release 0.3 remains valid: its
+// own, and those that the conversions of search indexes and of rules add.
+const LegacyPlans = 3
+
 // LegacyFingerprint returns the scope's fingerprint in release 0.3, which changed with every index
-// plan. A paused webhook can still store a position that is bound to it.
-func (s *Scope) LegacyFingerprint() []byte {
+// plan, for the plan that is age generations old. A webhook can still store a position that is
+// bound to it.
+func (s *Scope) LegacyFingerprint(age uint32) []byte {
 	const generationAt = 4 // after the collection's ID
 	legacy := slices.Clone(s.fingerprint[:s.unindexedAt])
-	binary.BigEndian.PutUint32(legacy[generationAt:], s.basis.generation)
+	binary.BigEndian.PutUint32(legacy[generationAt:], s.basis.generation-age)
 	if s.widenedAt > 0 {
 		legacy = slices.Insert(legacy, s.widenedAt, 2)
 	}

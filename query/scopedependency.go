@@ -260,7 +260,7 @@ func (s *Scope) Contribution(i int, e *entity.Entity) (string, error) {
 		return s.orphanContribution(e)
 	}
 	var values []byte
-	for _, id := range rule.Contribution(d.subquery, e) {
+	for _, id := range rule.Influence(d.subquery, e) {
 		if d.fixed == nil || d.fixed.Value.String == id.String() {
 			values = append(values, id[:]...)
 		}

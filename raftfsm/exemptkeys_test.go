@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -45,12 +46,16 @@ func TestWriteCannotExtendExemptionFromKey(t *testing.T) {
 	f.as(1, "", changeExemptSeat(`{"room":"one"}`), changeExemptSeat(`{"code":4}`))
 }
 
-func TestNegatedSubqueryFailsWhileEntityIsExemptFromKey(t *testing.T) {
+func TestNegatedSubqueryTestsEntitiesThatAreExemptFromKey(t *testing.T) {
 	for _, text := range []string{isNotSeated, "not " + isRoomMember} {
 		f := newRoomFixture(t)
 		f.as(adminCaller, "", f.configure("seats", seatKey, "", ""), restoreExemptSeat(),
 			f.configure("posts", entity.Model{}, "", text), f.configure("notes", entity.Model{}, "", isRoomMember))
-		f.as(1, fault.Conflict, f.post())
+		f.as(1, fault.Unauthorized, f.post())
+		f.as(2, "", f.post())
+		f.useProtocol(15)
+		f.as(2, fault.Conflict, f.post())
+		f.useProtocol(protocol.Newest)
 		f.as(1, fault.Unauthorized, f.create("notes", `{"room":"$room"}`))
 		f.as(adminCaller, "", changeExemptSeat(fmt.Sprintf(`{"room":%q}`, idOf(testRoom))))
 		f.as(1, fault.Unauthorized, f.post())

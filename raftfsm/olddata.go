@@ -26,15 +26,15 @@ func hasOldCommand(cmds []command.Command) bool {
 }
 
 // CheckStore returns an error that wraps [protocol.ErrOldData], and names the remedy, if only an
-// earlier release can open the store. isOld reports that the store belongs to a stopped single node
-// from before [protocol.Oldest], which must be upgraded before its replicas start.
+// earlier release can open the store. If the store belongs to a stopped single node from before
+// [protocol.Oldest], which must be upgraded before its replicas start, old is its protocol.
 //
 // CheckStore does not modify the store. It skips data that it cannot read, because corruption must
 // stop only the affected replica.
-func CheckStore(store *storage.Store) (isOld bool, err error) {
+func CheckStore(store *storage.Store) (old uint32, err error) {
 	replicas, err := store.Replicas() // Unlike Store.Partitions, it reads no corrupt state.
 	if err != nil {
-		return false, fmt.Errorf("list replicas: %w", err)
+		return 0, fmt.Errorf("list replicas: %w", err)
 	}
 	var pending unapplied
 	for _, p := range slices.Sorted(maps.Keys(replicas)) {
@@ -44,20 +44,22 @@ func CheckStore(store *storage.Store) (isOld bool, err error) {
 	version, _, _ := tables.Protocol.Get(view)
 	members, _ := tables.Values(view, tables.Members)
 	if err := view.Close(); err != nil {
-		return false, err
+		return 0, err
 	}
 	version = max(version, pending.protocol)
-	isOld = version != 0 && version < protocol.Oldest
+	isOld := version != 0 && version < protocol.Oldest
 	switch {
 	case isOld && hasPeers(store, members):
-		return false, fmt.Errorf(`%w: the node belongs to a cluster of protocol %d; start the cluster with %s, run "trellis backup", `+
+		return 0, fmt.Errorf(`%w: the node belongs to a cluster of protocol %d; start the cluster with %s, run "trellis backup", `+
 			`and restore that backup with this version; see docs/operations/upgrade.md`, protocol.ErrOldData, version, protocol.Release(version))
 	case pending.hasOld, isOld && pending.hasAny:
-		return false, fmt.Errorf("%w: the log has unapplied commands from before protocol %d; start %s on this directory, "+
+		return 0, fmt.Errorf("%w: the log has unapplied commands from before protocol %d; start %s on this directory, "+
 			"wait until GET /status?caught_up=true returns 200, stop it with SIGTERM, and start this version again; see docs/operations/upgrade.md",
 			protocol.ErrOldData, protocol.Oldest, protocol.Release(version))
+	case isOld:
+		return version, nil
 	}
-	return isOld, nil
+	return 0, nil
 }
 
 // hasPeers reports whether the cluster has another member. The state of a killed node can lack all
@@ -67,12 +69,6 @@ func hasPeers(store *storage.Store, members []entity.Member) bool {
 	return len(end.Servers) > 1 || slices.ContainsFunc(members, func(m entity.Member) bool {
 		return m.ID != store.Identity().NodeID && m.State != entity.Removed
 	})
-}
-
-// CheckOld implements [storage.Config.CheckOld].
-func CheckOld(store *storage.Store) error {
-	_, err := CheckStore(store)
-	return err
 }
 
 // unapplied describes the log entries that the state lacks.

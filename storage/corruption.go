@@ -61,7 +61,7 @@ func (s *Store) loadCorruptions() error {
 func (s *Store) setCorrupt(p entity.Partition, cause error) bool {
 	s.corruptions.writing.Lock()
 	defer s.corruptions.writing.Unlock()
-	if _, listed := s.Corrupt()[p]; listed == (cause != nil) {
+	if _, listed := s.Corrupt()[p]; listed == (cause != nil) || s.isReadOnly {
 		return false
 	}
 	all := map[entity.Partition]string{}

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"context"
 	"errors"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -10,7 +11,7 @@ import (
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
-// inspect runs the checks that can refuse the data of another release, without changing a file.
+// inspect runs the checks that can reject the data of another release, without changing a file.
 // Opening a database for writing would flush its write-ahead log and replace its manifest.
 //
 // It opens the log DB only if the state does not show a supported protocol, because that replays
@@ -37,6 +38,19 @@ func (s *Store) inspect(id Identity) (err error) {
 		return err
 	}
 	return s.cfg.CheckOld(r)
+}
+
+// ReadAll reads the whole state and checks the ends of the logs, in order to find corruption.
+func (s *Store) ReadAll(ctx context.Context) error {
+	for _, p := range s.logDB.Partitions() {
+		if err := s.logDB.checkMark(p); err != nil {
+			return err
+		}
+		if _, err := s.state.Digest(ctx, p); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // checkProtocol returns the protocol version in the state, or an error if this binary cannot read

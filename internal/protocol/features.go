@@ -69,6 +69,7 @@ const (
 	TokenDeliveries Feature = 16 // a delivery identifies its token and its user
 	PlainMessages   Feature = 16 // a notification can have a title and a body instead of payloads
 	TokenAuthMethod Feature = 16 // a sign-in provider can set token_endpoint_auth_method
+	ExemptProbes    Feature = 16 // a subquery tests the entities that are exempt from its key
 	FailedStoreJobs Feature = 16 // a conversion ends the jobs on S3, instead of their own tasks
 	RebuiltSearch   Feature = 16 // a reindex adds the search indexes that only the model has
 )

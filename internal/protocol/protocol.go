@@ -29,7 +29,7 @@ const (
 var ErrOldData = errors.New("data is too old for this version of Trellis")
 
 // ExportRemedy is the remedy for data that predates [OldestState].
-const ExportRemedy = `open the data with the build that wrote it, such as commit 1d0ac1b, run "trellis export" ` +
+const ExportRemedy = `open the data with the build that wrote it, such as commit 1d0ac1b, run "trellis export --credentials" ` +
 	`for each application, and import the files with this version; see docs/operations/upgrade.md`
 
 // Check returns a Conflict error if this binary cannot read the state of a cluster that uses the
@@ -44,8 +44,7 @@ func Check(used uint32) error {
 	return nil
 }
 
-// Release names the release that applies the commands of a version before [Oldest], or of that
-// version itself.
+// Release names the release that introduced a version up to [Oldest].
 func Release(version uint32) string {
 	const format = "Trellis %s (commit %s)"
 	switch {

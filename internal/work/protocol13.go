@@ -1,6 +1,6 @@
 package work
 
-// This file contains the work that nothing limits. Delete it together with protocol 13.
+// This file contains the work that nothing limits. Only commands of protocol 13 do any.
 
 // NoCeiling is the [Terms.Ceiling] of protocol 13. It leaves the allowances [Deletion],
 // [FirstDependent] and [Completion] unlimited.

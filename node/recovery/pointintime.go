@@ -169,8 +169,9 @@ func explainOldCommand(err error, state *storage.State) error {
 	}
 	view := state.View(entity.System)
 	used, _, errRead := tables.Protocol.Get(view)
-	err = fmt.Errorf(`%w; run the same "trellis restore" with %s, and start this version on the restored directory; see docs/operations/upgrade.md`,
-		err, protocol.Release(used))
+	// The next release also replays an archive that continues past the upgrade to it.
+	err = fmt.Errorf("%w; run the same command with %s, whose result this version opens; see docs/operations/upgrade.md",
+		err, protocol.Release(used+1))
 	return errors.Join(err, errRead, view.Close())
 }
 

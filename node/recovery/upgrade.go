@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -13,17 +14,35 @@ import (
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
+// CheckUpgrade implements [storage.Config.CheckOld]. It also reads all data that [Upgrade] would
+// convert, so that the release that wrote corrupt data can still open it.
+func CheckUpgrade(ctx context.Context, store *storage.Store) error {
+	old, err := raftfsm.CheckStore(store)
+	if err != nil {
+		return err
+	}
+	if old == 0 {
+		return nil
+	}
+	if err := store.ReadAll(ctx); err != nil {
+		// The cause is not wrapped, because its remedy is for the member of a cluster.
+		return fmt.Errorf(`cannot read all data of %s, so it is not converted: %s; examine it with "trellis check" of that release, or restore a backup`,
+			protocol.Release(old), err.Error())
+	}
+	return nil
+}
+
 // Upgrade prepares a data directory for its replicas. It converts that of a stopped single node
 // from before [protocol.Oldest], which it treats like a backup: it keeps the state, and discards
 // the log. It returns the errors of [raftfsm.CheckStore] before it changes anything.
 //
 // The protocol changes last, so the next start repeats an interrupted upgrade.
 func Upgrade(store *storage.Store, log *slog.Logger) error {
-	isOld, err := raftfsm.CheckStore(store)
+	old, err := raftfsm.CheckStore(store)
 	if err != nil {
 		return err
 	}
-	if !isOld {
+	if old == 0 {
 		return nil
 	}
 	partitions, err := store.Partitions()

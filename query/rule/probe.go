@@ -190,7 +190,7 @@ func SingleID(meter *work.Meter, e *entity.Entity, property string) (id entity.I
 
 // Contribution returns the sorted, distinct values that an inner entity adds to the set of a
 // resolved subquery, provided that it matches the subquery's condition.
-func Contribution(s *ql.Subquery, e *entity.Entity) (ids []entity.ID) {
+func Contribution(s *ql.Subquery, e *entity.Entity) []entity.ID {
 	if s.Key != nil && !s.Lookup { // No probe finds an entity that is exempt from a unique key.
 		id, ok, _ := SingleID(nil, e, s.Column)
 		values, _ := index.Values(nil, e.JSON, s.Key...)
@@ -199,7 +199,12 @@ func Contribution(s *ql.Subquery, e *entity.Entity) (ids []entity.ID) {
 		}
 		return []entity.ID{id}
 	}
-	_ = cond.EachID(nil, e, s.Column, func(id entity.ID, isID bool) bool { // Without a meter, EachID cannot fail.
+	return idsIn(e, s.Column)
+}
+
+// idsIn returns the sorted, distinct UUIDs at a path of an entity.
+func idsIn(e *entity.Entity, path string) (ids []entity.ID) {
+	_ = cond.EachID(nil, e, path, func(id entity.ID, isID bool) bool { // Without a meter, EachID cannot fail.
 		if isID {
 			ids = append(ids, id)
 		}
@@ -232,13 +237,16 @@ type Source struct {
 	// Draft specifies that the rules are not deployed, so that a probe scans the inner collection if
 	// its lookup is not ready.
 	Draft bool
+	// RejectsExempt makes a rule fail while a key that it needs has an exempt entity, instead of
+	// testing that entity. Commands before protocol 16 require it.
+	RejectsExempt bool
 
 	// rejected holds the large inner entities that do not satisfy a subquery, so that one with a long
 	// list is not read again for each element. It is nil unless Reader is a view.
 	rejected map[candidate]bool
 	// complete lists the subqueries whose keys have no exempt entity. It is empty unless Reader is a
 	// view.
-	complete []*Subquery
+	complete []*ql.Subquery
 	// ancestors is the cache of [Source.HasQueuedAncestor].
 	ancestors map[ancestor]bool
 }
@@ -324,67 +332,6 @@ func (src *Source) CheckReady(s *Subquery) error {
 	return err
 }
 
-// checkKey is the part of [Source.CheckReady] for a subquery that has a key or a lookup.
-func (src *Source) checkKey(s *Subquery, settings *entity.Settings) error {
-	key, err := ReadyKey(s.Subquery, settings)
-	if err != nil {
-		return err
-	}
-	if !key.ListsExempt || !s.needsEveryEntity() || slices.Contains(src.complete, s) {
-		return nil
-	}
-	if settings.IsListingExempt(key) {
-		return fault.New(fault.Conflict, "rule needs the unique key [%.200s] of collection %.100s, which is being reindexed; retry later", strings.Join(s.Key, ", "), s.Collection)
-	}
-	c, _, err := src.Collection(s.Collection)
-	if err != nil {
-		return err
-	}
-	id, err := src.Reader.StorageOf(src.App, c)
-	if err != nil {
-		return err
-	}
-	lower, upper := keys.ConstraintRange(src.Reader.Partition(), src.App, id, key.Number, index.ExemptValue())
-	err = src.Reader.While(lower, upper, func(_, _ []byte) (bool, error) {
-		return false, fault.New(fault.Conflict, "rule needs the unique key [%.200s] of collection %.100s, in which an entity has an array or an object; "+
-			"an administrator must repair the entities that the collection's settings list as invalid", strings.Join(s.Key, ", "), s.Collection)
-	})
-	if err != nil {
-		return err
-	}
-	isView := src.rejected != nil
-	if isView {
-		src.complete = append(src.complete, s)
-	}
-	return nil
-}
-
-// needsEveryEntity reports whether a probe that misses an inner entity can grant access.
-func (s *Subquery) needsEveryEntity() bool { return s.Negated || s.Guarded }
-
-// UnlistedKey returns the unique key of a subquery if the subquery needs the key to have
-// [entity.Constraint.ListsExempt], and the key lacks it. Otherwise it returns nil.
-func (src *Source) UnlistedKey(s *Subquery) (*entity.Constraint, error) {
-	if s.Key == nil || s.Lookup || !s.needsEveryEntity() {
-		return nil, nil
-	}
-	settings, err := src.Settings(s.Collection)
-	if err != nil {
-		return nil, err
-	}
-	if settings == nil || settings.Dropping {
-		return nil, nil
-	}
-	for i := range settings.Plan.Constraints {
-		k := &settings.Plan.Constraints[i]
-		isFoldedKey := k.Kind == entity.KeyConstraint && !k.Exact
-		if isFoldedKey && !k.ListsExempt && slices.Equal(k.Properties, s.Key) {
-			return k, nil
-		}
-	}
-	return nil, nil
-}
-
 // FindForRule calls [Source.CheckReady] and [Source.Find], and applies
 // [ql.Subquery.DeniesOrphans]. accept must evaluate s.Inner.
 func (src *Source) FindForRule(s *Subquery, user, value entity.ID, accept func(*entity.Entity) (bool, error)) (bool, error) {
@@ -428,13 +375,20 @@ func (src *Source) Find(s *ql.Subquery, user, value entity.ID, accept func(*enti
 	if s.Lookup {
 		return src.findInLookup(s, c, prefixes, value, accept)
 	}
-	return src.findInRange(s, c, prefixes[0], keyPageSize, func(e *entity.Entity) (bool, error) {
+	found, err := src.findInRange(s, c, prefixes[0], keyPageSize, func(e *entity.Entity) (bool, error) {
 		// A key ignores white space around a value, but a subquery does not.
 		if id, ok, err := SingleID(src.Meter, e, s.Column); !ok || id != value {
 			return false, err
 		}
 		return accept(e)
 	})
+	if err != nil {
+		return found, err
+	}
+	if found {
+		return true, nil
+	}
+	return false, src.probeExempt(s, value, accept)
 }
 
 // These constants are the numbers of index entries that a probe reads before it tests their

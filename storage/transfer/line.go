@@ -98,6 +98,10 @@ func (l *Line) In(p Part) bool {
 	return false
 }
 
+// ImpliedApplication is the application line that an export from before release 0.1.0 lacks. All
+// applications were open then, so their roles and collections must not enter an "owner" one.
+const ImpliedApplication = `{"kind":"application","access":"open"}`
+
 // Header is the first line of an export file.
 type Header struct {
 	Kind         string `json:"kind"` // always "header"

@@ -145,7 +145,10 @@ func (f *Finder) EachReferrer(c *catalog.Collection, visit func(source *catalog.
 // RuleSource returns the source from which rules read other entities and settings. It caches
 // nothing, so it sees the earlier writes of the command.
 func (f *Finder) RuleSource() *rule.Source {
-	return &rule.Source{Reader: f.tx.Batch, App: f.tx.App, Meter: f.tx.Meter, Collection: f.InnerCollection}
+	return &rule.Source{
+		Reader: f.tx.Batch, App: f.tx.App, Meter: f.tx.Meter, Collection: f.InnerCollection,
+		RejectsExempt: !f.tx.Has(protocol.ExemptProbes),
+	}
 }
 
 // InnerCollection implements [rule.Source.Collection].

@@ -108,7 +108,7 @@ const (
 	// IDCheckedFirst checks the ID before the properties.
 	IDCheckedFirst IDMode = iota
 	// IDCheckedLast checks the ID after the properties in protocol 13, and is otherwise like
-	// IDCheckedFirst. Delete it together with that protocol.
+	// IDCheckedFirst.
 	IDCheckedLast
 	// IDMoved is for an entity that the same command deletes from another collection.
 	IDMoved

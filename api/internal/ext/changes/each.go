@@ -107,7 +107,7 @@ func (f *feed) decodeEach(text string) (at feedPosition, ok bool) {
 	}
 	legacy := make([]queryHash, len(f.scopes))
 	for i, s := range f.scopes {
-		legacy[i] = hashQuery(s.LegacyFingerprint(), f.queries[i].text)
+		legacy[i] = hashQuery(s.LegacyFingerprint(0), f.queries[i].text)
 	}
 	for hash := range slices.Chunk(b[eachHeader:], len(queryHash{})) {
 		for i := range at.pending.all {

@@ -574,8 +574,11 @@ func (f *feed) encodePosition(at *feedPosition) string {
 func (f *feed) decodePosition(text string) (at feedPosition, ok bool) {
 	text, cursor, listing := strings.Cut(text, ".")
 	b, err := f.handlers.Engine.DecodeCursor(f.fingerprint[:], text)
-	if err != nil && !f.pollsExpansions() { // Such a position must also match the result.
-		legacy := f.computeFingerprint((*query.Scope).LegacyFingerprint)
+	for age := range uint32(query.LegacyPlans) {
+		if err == nil || f.pollsExpansions() { // Such a position must also match the result.
+			break
+		}
+		legacy := f.computeFingerprint(func(s *query.Scope) []byte { return s.LegacyFingerprint(age) })
 		b, err = f.handlers.Engine.DecodeCursor(legacy[:], text)
 	}
 	b = at.decodeChange(b)

@@ -90,6 +90,9 @@ func (h *Handlers) Import(c *route.Call) (*wire.Response, error) {
 		if err := im.compareMigrations(start); err != nil {
 			return nil, err
 		}
+		if err := im.implyApplication(start, body); err != nil {
+			return nil, err
+		}
 	}
 	if err := im.runPass(body); err != nil {
 		return nil, err

@@ -52,10 +52,11 @@ func checkNotMigrating(v *storage.View, app entity.AppID, collection string) err
 
 // preamble describes the lines that precede the data of an export.
 type preamble struct {
-	header      *transfer.Header     // nil for foreign data
-	migrations  []transfer.Migration // nil if the export does not list them
-	collections []string
-	undeclared  entity.Renames // renames that would change the meaning of one of the collections
+	header         *transfer.Header     // nil for foreign data
+	migrations     []transfer.Migration // nil if the export does not list them
+	hasApplication bool
+	collections    []string
+	undeclared     entity.Renames // renames that would change the meaning of one of the collections
 }
 
 // readPreamble reads the start of a request body. It stops at an invalid line, which the planner
@@ -71,6 +72,7 @@ func readPreamble(body []byte) (p preamble) {
 			p.header = line.Header
 			p.migrations = line.Header.Migrations
 		case line.Kind == transfer.KindApplication:
+			p.hasApplication = true
 			if p.migrations == nil { // Release 0.3 lists them here, and only if there are any.
 				p.migrations = line.Application.Migrations
 			}

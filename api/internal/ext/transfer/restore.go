@@ -62,6 +62,22 @@ func (p *planner) endsRules(line *transfer.Line) bool {
 	return line.Kind != transfer.KindCollection || p.options.export == nil
 }
 
+// implyApplication imports [transfer.ImpliedApplication] if body is a whole export that lacks its
+// application line. Only the sender of a part can know whether another part has that line.
+func (im *lineImport) implyApplication(start preamble, body []byte) error {
+	if start.hasApplication || len(start.collections) == 0 {
+		return nil
+	}
+	if start.header == nil || start.header.Only != "" {
+		return nil
+	}
+	if _, _, err := transfer.Verify(bytes.NewReader(body)); err != nil {
+		return nil //nolint:nilerr // the body is only a part
+	}
+	header, _, _ := bytes.Cut(body, []byte("\n"))
+	return im.runPass(fmt.Appendf(nil, "%s\n%s\n", header, transfer.ImpliedApplication))
+}
+
 // startRestore treats the lines that follow a header as stored state.
 func (p *planner) startRestore(header *transfer.Header) {
 	// Copy only the fields that a restore uses, and bound their size.

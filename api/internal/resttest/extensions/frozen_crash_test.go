@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path"
+	"path/filepath"
 	"sync"
 	"testing"
 
@@ -82,7 +83,7 @@ func (f *frozen) upgrade(disk storage.FS) (state string) {
 	store, err := storage.Open(cfg)
 	f.must(err)
 	f.must(recovery.Upgrade(store, slog.New(slog.DiscardHandler)))
-	if isOld, err := raftfsm.CheckStore(store); err != nil || isOld {
+	if old, err := raftfsm.CheckStore(store); err != nil || old != 0 {
 		f.Errorf("the store is still old: %v", err)
 	}
 	for p := range entity.Partition(3) {
@@ -104,4 +105,22 @@ func (f *frozen) upgrade(disk storage.FS) (state string) {
 	}
 	f.must(store.Close())
 	return state
+}
+
+func TestCorruptOldNodeIsNotConverted(t *testing.T) {
+	for name, pattern := range map[string]string{"table": "state/*.sst", "blob": "state/*.blob"} {
+		for _, percent := range []int{0, 50} {
+			t.Run(fmt.Sprint(name, percent), func(t *testing.T) {
+				simulateFrozen(t, 12, "node.json", func(f *frozen) {
+					paths, _ := filepath.Glob(f.path("stopped/" + pattern))
+					last := paths[len(paths)-1]
+					data, err := os.ReadFile(last)
+					f.must(err)
+					data[len(data)*percent/100] ^= 0xff
+					f.must(os.WriteFile(last, data, 0o600))
+					f.wantRefused("stopped", 12, "restore a backup")
+				})
+			})
+		}
+	}
 }

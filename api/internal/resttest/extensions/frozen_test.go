@@ -27,8 +27,8 @@ import (
 // earlyProtocol is the protocol of commit 1d0ac1b, which predates release 0.1.0.
 const earlyProtocol = 4
 
-// frozenCommits has the commits that wrote the fixtures before protocol.Oldest.
-var frozenCommits = map[uint32]string{earlyProtocol: "1d0ac1b", 9: "17420338", 11: "1152d594", 12: "203ae993"}
+// frozenCommits has the commits that wrote the fixtures up to protocol.Oldest.
+var frozenCommits = map[uint32]string{earlyProtocol: "1d0ac1b", 9: "17420338", 11: "1152d594", 12: "203ae993", 13: "83aa519f"}
 
 // eachFrozen runs a test for the fixture of each protocol. A new protocol needs a fixture by the
 // time that the next one begins.
@@ -117,7 +117,7 @@ func TestFrozenLogArchive(t *testing.T) {
 		}
 		err := f.restoreArchive()
 		if version < protocol.Oldest {
-			f.wantNotRestored(err, version, "trellis restore")
+			f.wantNotRestored(err, version+1, "run the same command")
 			return
 		}
 		f.must(err)
@@ -160,7 +160,7 @@ func TestFrozenExport(t *testing.T) {
 		}
 		org, app, _ := strings.Cut(f.App[1:], "/")
 		post("/management/orgs", fmt.Sprintf(`{"organization":%q,"username":"dana","name":"Dana","email":"dana@example.test","password":"dana-secret"}`, org))
-		post("/management/orgs/"+org+"/apps", fmt.Sprintf(`{"name":%q}`, app))
+		post("/management/orgs/"+org+"/apps", fmt.Sprintf(`{"name":%q,"access":"owner"}`, app))
 		for _, part := range []string{"entities", "edges"} {
 			target := "/management/orgs/" + org + "/apps/" + app + "/import?credentials=true&part=" + part
 			if a := post(target, string(f.read("export.ndjson")), "Content-Type: application/x-ndjson"); strings.Contains(a.Body, `"line"`) {
@@ -169,6 +169,9 @@ func TestFrozenExport(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second)
 		f.wantAcknowledged(s, root)
+		// Only the mode "open" rejects the remote users of roles and collections without restrictions.
+		access := "/management/orgs/" + org + "/apps/" + app + "/access"
+		f.send(s, frozenCheck{Method: "GET", Target: access, Headers: root, Want: map[string]any{"data": map[string]any{"access": "open"}}})
 		post(f.App+"/token", `{"grant_type":"password","username":"ann","password":"secret-ann"}`)
 		for _, read := range f.Reads {
 			if isExported(read, f.Reads[0]) {
@@ -307,4 +310,17 @@ func (f *frozen) checksums(name string) map[string]uint32 {
 		return nil
 	}))
 	return sums
+}
+
+// A webhook of 0.2 or 0.3 must continue after the conversion of its collection's search index.
+func TestFrozenPositionSurvivesANewPlan(t *testing.T) {
+	simulateFrozen(t, 12, "node.json", func(f *frozen) {
+		s := f.start("stopped").Nodes[0].Server
+		root := []string{"Authorization: " + basicAuthorization(f.Superuser, f.Password)}
+		f.send(s, frozenCheck{Method: "PUT", Target: f.App + "/notes/_settings", Headers: root, Body: []byte(`{"search":["text"]}`)})
+		time.Sleep(10 * time.Second)
+		for _, step := range f.Resumes[:2] {
+			f.send(s, step)
+		}
+	})
 }

@@ -49,7 +49,7 @@ func (o *Outbox) brand(m *Mail) error {
 }
 
 // embeddedBranding returns the branding that is stored in the task of an email, for an application
-// without the property [directory.Emails]. Release 0.4 can send such a task.
+// without the property [directory.Emails]. It has the templates that release 0.4 stored.
 func (s *Accounts) embeddedBranding(ctx context.Context, app *directory.Application, key email.Key) (email.Branding, error) {
 	b := email.Branding{Name: app.Branding.Name}
 	var templates map[email.Key]email.AppTemplate

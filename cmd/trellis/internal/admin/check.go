@@ -12,6 +12,7 @@ import (
 
 	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 	"github.com/trellisdb/trellis/cmd/trellis/internal/serve"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/node/recovery"
 	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/raftfsm/raftlog"
@@ -42,6 +43,15 @@ that were in progress when the node stopped, as the next start would.`,
 	return cmd
 }
 
+// rejectOld returns an error if a store is not converted yet, or needs an earlier release.
+func rejectOld(store *storage.Store) error {
+	old, err := raftfsm.CheckStore(store)
+	if old != 0 {
+		return fmt.Errorf(`the data is not converted yet; run "trellis check" of %s`, protocol.Release(old))
+	}
+	return err
+}
+
 // check verifies a data directory and writes a report to out. It returns client.ErrReported if the
 // report lists any problems.
 func check(ctx context.Context, dir string, out io.Writer) (err error) {
@@ -51,7 +61,7 @@ func check(ctx context.Context, dir string, out io.Writer) (err error) {
 	cfg := storage.DefaultConfig(dir)
 	cfg.Log = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError}))
 	cfg.Existing = true
-	cfg.CheckOld = raftfsm.CheckOld
+	cfg.CheckOld = rejectOld
 	cfg.Halt = func(err error) {
 		fmt.Fprintln(os.Stderr, "trellis: check:", err)
 		os.Exit(1)
@@ -61,12 +71,8 @@ func check(ctx context.Context, dir string, out io.Writer) (err error) {
 		return fmt.Errorf("check: open storage: %w", err)
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
-	isOld, err := raftfsm.CheckStore(store)
-	if err != nil {
+	if err := rejectOld(store); err != nil {
 		return fmt.Errorf("check: %w", err)
-	}
-	if isOld {
-		return errors.New("check: the data directory is from before Trellis 0.4; start and stop this version once, which converts it")
 	}
 
 	view := store.State().View(entity.System)

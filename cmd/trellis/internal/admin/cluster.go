@@ -201,11 +201,7 @@ func printJSON(w io.Writer, v any) error {
 
 // printSummary prints the verdict and the problems that the server has found.
 func printSummary(w io.Writer, v *server.ClusterView) {
-	if v.Verdict == "" {
-		fmt.Fprintln(w, "unknown: this node runs a release before 0.4, which reports no verdict and no problems")
-	} else {
-		fmt.Fprintf(w, "%s: %s\n", v.Verdict, v.Summary)
-	}
+	fmt.Fprintf(w, "%s: %s\n", v.Verdict, v.Summary)
 	for _, p := range v.Problems {
 		fmt.Fprintf(w, "\n%-8s  %s: %s\n", strings.ToUpper(p.Severity), p.Kind, client.EscapeLine(p.Text))
 		if p.NextStep != "" {

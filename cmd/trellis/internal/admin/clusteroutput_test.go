@@ -26,7 +26,6 @@ func TestStatusStartsWithTheVerdict(t *testing.T) {
 	problems := []server.Problem{{Severity: "warning", Kind: "disk full", Text: "a\x1b", NextStep: "add space"}}
 	for want, view := range map[string]server.ClusterView{
 		"degraded: summary\n\nWARNING   disk full: a\\u001b\n          next step: add space\n": {Verdict: "degraded", Summary: "summary", Problems: problems},
-		"unknown: this node runs a release before 0.4":                                         {},
 	} {
 		var out strings.Builder
 		printSummary(&out, &view)

@@ -681,10 +681,18 @@ func isGuard(l *transfer.Line) bool {
 // Guards implements lineSource.
 func (e *exportFiles) Guards(put importer.LineFunc) error {
 	var repeats bool // whether the last pass needs the current line
+	var expectsApplication, lacksApplication bool
 	return e.each(func(l *transfer.Line) bool {
 		repeats = l.Kind == transfer.KindHeader || l.In(transfer.Rules)
+		lacksApplication = expectsApplication && l.Kind == transfer.KindCollection
+		expectsApplication = l.Kind == transfer.KindHeader && l.Header.Only == ""
 		return isGuard(l)
 	}, func(at importer.Location, line []byte) error {
+		if lacksApplication {
+			if err := put(at, []byte(transfer.ImpliedApplication)); err != nil {
+				return err
+			}
+		}
 		if repeats {
 			e.collections = append(e.collections, locatedLine{at, bytes.Clone(line)})
 		}
