@@ -129,16 +129,16 @@ func (u *upgrader) roll(ctx context.Context) error {
 	return nil
 }
 
-// killAndUpgrade checks that the newer binary refuses a rolling upgrade without harm. It then kills
+// killAndUpgrade checks that the newer binary rejects a rolling upgrade without harm. It then kills
 // all nodes under load, and starts them with that binary.
 func (u *upgrader) killAndUpgrade(ctx context.Context) error {
 	return u.underLoad(ctx, 0, func() error {
 		if err := u.replace(ctx, 0, u.to); !errors.Is(err, server.ErrExited) {
-			return errors.Join(errors.New("the newer binary did not refuse to start beside the older nodes"), err)
+			return errors.Join(errors.New("the newer binary has started while older nodes run"), err)
 		}
 		u.Cluster.SetBinary(u.from)
 		if err := errors.Join(u.Cluster.Reap(0), u.Start(ctx), client.Sleep(ctx, 3*time.Second)); err != nil {
-			return fmt.Errorf("start the older binary after the refusal: %w", err)
+			return fmt.Errorf("start the older binary again: %w", err)
 		}
 		for i := range u.Nodes {
 			if err := u.Cluster.Kill(i); err != nil {

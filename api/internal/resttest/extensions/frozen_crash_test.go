@@ -118,7 +118,7 @@ func TestCorruptOldNodeIsNotConverted(t *testing.T) {
 					f.must(err)
 					data[len(data)*percent/100] ^= 0xff
 					f.must(os.WriteFile(last, data, 0o600))
-					f.wantRefused("stopped", 12, "restore a backup")
+					f.wantRejected("stopped", 12, "restore a backup")
 				})
 			})
 		}

@@ -50,7 +50,7 @@ func eachFrozen(t *testing.T, description string, test func(f *frozen, version u
 func TestFrozenStoppedNode(t *testing.T) {
 	eachFrozen(t, "node.json", func(f *frozen, version uint32) {
 		if version == earlyProtocol {
-			f.wantRefused("stopped", version, "trellis export")
+			f.wantRejected("stopped", version, "trellis export")
 			return
 		}
 		c := f.start("stopped")
@@ -64,9 +64,9 @@ func TestFrozenKilledNode(t *testing.T) {
 	eachFrozen(t, "node.json", func(f *frozen, version uint32) {
 		switch {
 		case version == earlyProtocol:
-			f.wantRefused("killed", version, "trellis export")
+			f.wantRejected("killed", version, "trellis export")
 		case version < protocol.Oldest:
-			f.wantRefused("killed", version, "SIGTERM")
+			f.wantRejected("killed", version, "SIGTERM")
 		default:
 			f.wantWhole(f.start("killed"))
 		}
@@ -81,7 +81,7 @@ func TestFrozenCluster(t *testing.T) {
 				remedy = "trellis export"
 			}
 			for _, name := range []string{"node0", "node1", "node2"} {
-				f.wantRefused(name, version, remedy)
+				f.wantRejected(name, version, remedy)
 			}
 			return
 		}
@@ -288,8 +288,8 @@ func (f *frozen) wantNotRestored(err error, version uint32, remedy string) {
 	}
 }
 
-// wantRefused checks that a node does not start on the named directory, and changes no file in it.
-func (f *frozen) wantRefused(name string, version uint32, remedy string) {
+// wantRejected checks that a node does not start on the named directory, and changes no file in it.
+func (f *frozen) wantRejected(name string, version uint32, remedy string) {
 	f.Helper()
 	before := f.checksums(name)
 	c := apitest.NewSimulatedCluster(f.T, f.path(name))

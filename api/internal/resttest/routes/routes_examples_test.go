@@ -259,7 +259,7 @@ func adjustJobExamples() {
 	for _, path := range []string{route.Org + "/export", route.App + "/export"} {
 		adjust("POST "+path, routeExample{alwaysFails: "501"})
 	}
-	adjust("GET "+route.Org+"/export/{job}", routeExample{path: route.Org + "/export/" + unknownID, alwaysFails: "501"})
+	adjust("GET "+route.Org+"/export/{job}", routeExample{path: route.Org + "/export/" + annID, alwaysFails: "501"})
 	adjust("POST "+route.App+"/import", routeExample{query: "part=entities"})
 	startUpload := func(f *fixture, size int) {
 		f.app["job"] = f.do("POST", imports, fmt.Sprintf(`{"collection": "items", "format": "json", "size": %d}`, size)).Str("entities", 0, "uuid")
