@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/trellisdb/trellis/internal/backoff"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/node/internal/gossip"
@@ -22,6 +23,7 @@ import (
 // Retry intervals for operations that depend on other nodes.
 const (
 	joinPollInterval   = 100 * time.Millisecond
+	minRegisterDelay   = 5 * time.Millisecond
 	registerRetryDelay = time.Second
 )
 
@@ -411,7 +413,7 @@ func (n *Node) awaitHandOver(ctx context.Context) {
 // the node has been removed from the cluster. If the cluster rejects the record for any other
 // reason, keepRegistered halts the node.
 func (n *Node) keepRegistered(ctx context.Context) {
-	for {
+	for attempt := 0; ; attempt++ {
 		err := n.registerSelf(ctx)
 		delay := 10 * registerRetryDelay
 		switch {
@@ -426,8 +428,8 @@ func (n *Node) keepRegistered(ctx context.Context) {
 		case fault.Is(err, fault.Conflict):
 			n.halt(fmt.Errorf("cluster rejected this node: %w", err))
 			return
-		case err != nil:
-			delay = n.cfg.interval(registerRetryDelay)
+		case err != nil: // The first attempts can precede the election, and an upgrade waits for them.
+			delay = backoff.Delay(minRegisterDelay, n.cfg.interval(registerRetryDelay), attempt)
 		}
 		select {
 		case <-time.After(delay):

@@ -28,8 +28,9 @@ func TestOldRulesThatTheCorpusLacks(t *testing.T) {
 		}, fault.EntityReferenced, ""},
 		"increment of a missing entity": {protocol.SkippedIncrements, func(f *fixture) command.Op {
 			f.createItem(1, `{}`)
+			f.must(deployOf(entity.Function{Name: "f", Kind: entity.FunctionMutation}))
 			add := command.When{Add: []command.Addend{{Property: "n", By: entity.Int(1)}}, Op: patchOf(idOf(2), []byte(`{}`))}
-			return command.Commit{Ops: []command.Op{add}, Cause: entity.Cause{Admin: true}}
+			return command.Commit{Deployment: 1, Ops: []command.Op{add}, Cause: entity.Cause{Admin: true}}
 		}, fault.ServiceResourceNotFound, ""},
 		"stale row": {protocol.StaleRows, func(f *fixture) command.Op {
 			f.createItem(1, `{"n":1}`)

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"os"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -46,6 +47,8 @@ func (r *reopener) Prepare(ctx context.Context) (err error) {
 		r.to, err = server.Find(ctx, r.Scratch)
 	}
 	r.Binary = r.from
+	// A new cluster with a secret waits a second at each start, which would hide any difference.
+	r.Env = append(r.Env, "TRELLIS_CLUSTER_SECRET=")
 	return err
 }
 
@@ -59,7 +62,10 @@ func (r *reopener) Run(ctx context.Context) error {
 		return err
 	}
 	r.Cluster.SetBinary(r.to)
-	first, err := r.timeStarts(ctx, func() error { return errors.Join(os.RemoveAll(dir), os.CopyFS(dir, os.DirFS(original))) })
+	first, err := r.timeStarts(ctx, func() error {
+		defer syscall.Sync() // The node's first syncs would otherwise wait for the copy.
+		return errors.Join(os.RemoveAll(dir), os.CopyFS(dir, os.DirFS(original)))
+	})
 	if err != nil {
 		return err
 	}
