@@ -95,7 +95,9 @@ func (u *unapplied) add(store *storage.Store, p entity.Partition) error {
 			continue
 		}
 		cmds, err := command.DecodeEntry(entry.Data) // The state machine reports a malformed entry.
-		u.hasAny = u.hasAny || err != nil
+		if err != nil {
+			u.hasAny = true
+		}
 		u.hasOld = u.hasOld || hasOldCommand(cmds)
 		for i := range cmds {
 			u.hasAny = u.hasAny || cmds[i].Kind() != command.KindTermStart

@@ -27,7 +27,10 @@ func failStoreJobs(ctx context.Context, job *Job) (Step, error) {
 		return Step{}, err
 	}
 	app, ops, next, err := nextStoreJob(view, job.Task.Body)
-	if err == nil && next == nil {
+	if err != nil {
+		return Step{}, errors.Join(err, view.Close())
+	}
+	if next == nil {
 		app = entity.Management
 		ops, err = failStoreExports(view)
 	}

@@ -147,26 +147,6 @@ func (r *Runner) step(ctx context.Context, l *partitionState, q queuedTask, idle
 	return r.fail(ctx, p, t, kind, out.Fault)
 }
 
-// endBuild fails the pending deployment of an application whose cascade cannot proceed during the
-// build, because the activation would wait for that cascade. It reports whether it has succeeded.
-func (r *Runner) endBuild(ctx context.Context, p entity.Partition, app entity.AppID) bool {
-	view, err := activeView(r.host, p, app)
-	if err != nil {
-		return r.postpone(ctx, p, "read build", err)
-	}
-	build, _, err := tables.Build.In(app).Get(view)
-	if err := errors.Join(err, view.Close()); err != nil {
-		return r.postpone(ctx, p, "read build", err)
-	}
-	const reason = "a cascade had to delete an entity whose connected entities have too many indexed values; deploy again"
-	// A rejection means that the build has already ended.
-	_, err = r.host.ProposeIn(ctx, p, command.Command{App: app, Op: command.EndDeployment{Deployment: build.ID, Error: reason}})
-	if err != nil {
-		return r.postpone(ctx, p, "end build", err)
-	}
-	return true
-}
-
 // validateStep returns an error if the Raft log or the state machine would reject the given task
 // step.
 func validateStep(s *Step) error {

@@ -44,9 +44,8 @@ func TestCommandsAreProposedThroughThisPackage(t *testing.T) {
 	want := []string{
 		"base/cluster/cluster.go",
 		"ext/appconfig/saves.go",
-		"ext/deployments/roles.go", "ext/deployments/roles.go", "ext/deployments/roles.go",
 		"ext/functions/throttle.go",
-		"ext/transfer/fileimport.go", "ext/transfer/storejobs.go",
+		"ext/transfer/fileimport.go",
 		"ext/validation/proposer.go",
 		"usergrid/entities/propose.go",
 		"usergrid/roles/bans.go", "usergrid/roles/bans.go",

@@ -118,7 +118,7 @@ func (s *upgradeFixture) resumes() []frozenCheck {
 	return append(checks, patch, s.fileCheck("{app}/clips/surf", []byte(uploadStart+uploadEnd)))
 }
 
-// writeArchive writes a compressed tar archive. Its window spans all files, which repeat each other.
+// writeArchive writes a compressed tar archive. Its window spans the files, which are similar.
 func writeArchive(path string, files fs.FS) error {
 	file, err := os.Create(path)
 	if err != nil {

@@ -3,6 +3,7 @@ package faults
 import (
 	"errors"
 	"io"
+	"math"
 	"testing"
 	"time"
 
@@ -47,7 +48,7 @@ func testSurvivalJobs(t *testing.T, b *harness.TestCluster) {
 func testUpgradeFixture(t *testing.T, b *harness.TestCluster) {
 	app := b.Application(0)
 	// Omit the calls of functions, which have a deadline.
-	f, err := createFixture(t.Context(), app, client.Basic(b.Superuser, b.Password))
+	f, err := createFixture(t.Context(), app, client.Basic(b.Superuser, b.Password), math.MaxUint32)
 	must(t, err)
 	must(t, f.compare(t.Context(), app.Addr))
 	must(t, f.do(t.Context(), fixtureRequest{"app", "PUT", "{app}/items/lamp", `{"changed":true}`}, nil))

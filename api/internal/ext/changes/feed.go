@@ -574,8 +574,12 @@ func (f *feed) encodePosition(at *feedPosition) string {
 func (f *feed) decodePosition(text string) (at feedPosition, ok bool) {
 	text, cursor, listing := strings.Cut(text, ".")
 	b, err := f.handlers.Engine.DecodeCursor(f.fingerprint[:], text)
-	for age := range uint32(query.LegacyPlans) {
-		if err == nil || f.pollsExpansions() { // Such a position must also match the result.
+	legacyPlans := uint32(query.LegacyPlans)
+	if f.pollsExpansions() { // Such a position must also match the result.
+		legacyPlans = 0
+	}
+	for age := range legacyPlans {
+		if err == nil {
 			break
 		}
 		legacy := f.computeFingerprint(func(s *query.Scope) []byte { return s.LegacyFingerprint(age) })

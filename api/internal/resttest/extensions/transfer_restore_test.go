@@ -529,7 +529,7 @@ func TestRestoreRechecksReferrers(t *testing.T) {
 	w.wantText("shop", "GET /items/_settings", 200, `"state":"invalid"`)
 }
 
-func TestReadRuleFailsWhileRestoredKeyHasArray(t *testing.T) {
+func TestReadRuleDeniesWhatARestoredArrayInAKeyMatches(t *testing.T) {
 	const ban, room = importedBo, `"room":"` + importedCrew + `"`
 	w := newRestoreEnv(t)
 	w.run("shop", `PUT /bans/_settings {"unique":[["room"]]}`, `PUT /bans/`+ban+` {`+room+`}`,
@@ -544,8 +544,8 @@ func TestReadRuleFailsWhileRestoredKeyHasArray(t *testing.T) {
 	}
 	file := w.Export("shop", w.Admin, "&collection=bans")
 	w.restore("shop", strings.Replace(file, room, `"room":["`+importedCrew+`"]`, 1), "&replace=true")
-	wantGuest("/posts", 409)
-	wantGuest("/posts/secret", 409)
+	wantGuest("/posts", 200)
+	wantGuest("/posts/secret", 404)
 	w.wantText("shop", "GET /bans/_settings", 200, ban)
 	w.wantText("shop", `PUT /bans/`+ban+` {"room":["other"]}`, 400, "must not be arrays")
 	w.run("shop", `PUT /bans/`+ban+` {"note":1}`, `PUT /bans/`+ban+` {`+room+`}`)

@@ -16,6 +16,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/internal/testutil/testscale"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -46,7 +47,9 @@ func (s *racingShop) config() string {
 	return fmt.Sprint(s.OK(s.manage("GET", "/config", nil)).Get("data"))
 }
 
-func newRacingShop(t *testing.T) *racingShop {
+func newRacingShop(t *testing.T) *racingShop { return newRacingShopAt(t, protocol.Newest) }
+
+func newRacingShopAt(t *testing.T, version uint32) *racingShop {
 	s := new(racingShop)
 	before := func(_ context.Context, cmd command.Command) error {
 		if f := s.before.Load(); f != nil {
@@ -55,6 +58,7 @@ func newRacingShop(t *testing.T) *racingShop {
 		return nil
 	}
 	w := apitest.NewWorldWith(t, apitest.Options{Direct: true, Config: func(c *server.Config) {
+		c.Node.MaxProtocol = version
 		c.TestExtension = func(h *ext.Host) {
 			h.Commands.Wrap(func(next cluster.Proposer) cluster.Proposer { return gate{next, before} })
 		}

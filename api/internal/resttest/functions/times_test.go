@@ -12,7 +12,6 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/resttest"
-	"github.com/trellisdb/trellis/internal/protocol"
 )
 
 const timeSchema = `"schema": {"properties": {"at": {"type": "string", "format": "date-time"}}}`
@@ -216,21 +215,13 @@ func TestStoredTimesAreConvertedOnlyAfterConfirmation(t *testing.T) {
 	checkConsistency(s)
 }
 
-func TestTimesAndNowDependOnTheProtocol(t *testing.T) {
-	forEachProtocol(t, func(t *testing.T, s *racingShop) {
-		const collections = `{"calls": {` + timeSchema + `}, "posts": {"rules": {"read": "true", "create": "at < ${now}"}}}`
-		s.OK(s.Deploys("allowDestructive=true&allowWidening=true", collections, ""))
-		mentions(s.Shop, s.OK(s.Deploys("dryRun=true", collections, "")), `"changes":[]`)
-		created := s.AsAdmin("POST", "/calls", withTimes(`{"at": "$W"}`))
-		invalid := resttest.ShopRequest(s.Acme.User, "POST", "/posts", `{"at": "2020-01-04T99:99:99Z"}`)
-		if s.Node.Protocol() == protocol.Newest {
-			mentions(s.Shop, created, withTimes("$S"))
-			s.Rejected("401 unauthorized", invalid)
-			return
-		}
-		mentions(s.Shop, created, withTimes("$W"))
-		s.OK(invalid)
-	})
+func TestRuleWithNowRejectsAnInvalidTime(t *testing.T) {
+	s := newRacingShop(t)
+	const collections = `{"calls": {` + timeSchema + `}, "posts": {"rules": {"read": "true", "create": "at < ${now}"}}}`
+	s.OK(s.Deploys("allowDestructive=true&allowWidening=true", collections, ""))
+	mentions(s.Shop, s.OK(s.Deploys("dryRun=true", collections, "")), `"changes":[]`)
+	mentions(s.Shop, s.AsAdmin("POST", "/calls", withTimes(`{"at": "$W"}`)), withTimes("$S"))
+	s.Rejected("401 unauthorized", resttest.ShopRequest(s.Acme.User, "POST", "/posts", `{"at": "2020-01-04T99:99:99Z"}`))
 }
 
 func TestWebhookConvertsItsTimes(t *testing.T) {

@@ -26,7 +26,7 @@ func TestNotImplementedPageIsComplete(t *testing.T) {
 	}
 	w := apitest.NewWorld(t)
 	w.OK(apitest.Call{Method: "POST", Path: "/acme/shop/devices", Token: w.Super, Body: apitest.Object{"name": "phone"}})
-	concrete := strings.NewReplacer("{org}", "acme", "{app}", "shop", "{user}", "lee").Replace(string(page))
+	concrete := strings.NewReplacer("{org}", "acme", "{app}", "shop", "{user}", "lee", "{job}", "00000000-0000-0000-0000-00000000ffff").Replace(string(page))
 	for _, example := range regexp.MustCompile("`(GET|POST|PUT|DELETE) (/[^`]+)`").FindAllStringSubmatch(concrete, -1) {
 		request := apitest.Call{Method: example[1], Path: example[2], Token: w.Super}
 		if request.Method != "GET" {
