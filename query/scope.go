@@ -300,6 +300,11 @@ const LegacyPlans = 3
 // bound to it.
 func (s *Scope) LegacyFingerprint(age uint32) []byte {
 	const generationAt = 4 // after the collection's ID
+	// Without an unindexed property, a current fingerprint equals the legacy one of the first plan.
+	// Its positions must not survive a plan that stops indexing a property.
+	if len(s.fingerprint) > s.unindexedAt {
+		age = 0
+	}
 	legacy := slices.Clone(s.fingerprint[:s.unindexedAt])
 	binary.BigEndian.PutUint32(legacy[generationAt:], s.basis.generation-age)
 	if s.widenedAt > 0 {

@@ -26,10 +26,13 @@ func (s *Store) removeEmptyWALs() error {
 		}
 		path := s.fs.PathJoin(dir, name)
 		info, err := s.fs.Stat(path)
-		if err == nil && info.Size() <= walTrailerBytes {
-			err = s.fs.Remove(path)
-		}
 		if err != nil {
+			return err
+		}
+		if info.Size() > walTrailerBytes {
+			continue
+		}
+		if err := s.fs.Remove(path); err != nil {
 			return fmt.Errorf("remove empty write-ahead log: %w", err)
 		}
 	}

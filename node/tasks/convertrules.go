@@ -42,8 +42,11 @@ func resolveDependents(view *storage.View, app entity.AppID, _ entity.Collection
 // [rule.Source.UnlistedKey].
 func hasUnlistedKey(src *rule.Source, collection string) (bool, error) {
 	settings, err := src.Settings(collection)
-	if err != nil || settings == nil {
+	if err != nil {
 		return false, err
+	}
+	if settings == nil {
+		return false, nil
 	}
 	for _, stored := range settings.Rules {
 		if stored.Tree == "" {

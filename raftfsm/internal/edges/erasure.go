@@ -245,8 +245,11 @@ func (x *erasure) deleteDevice(link *Edge) (done bool, err error) {
 // the receipts that predate the link. done is false if a later command must decide.
 func (x *erasure) firstErasedReceipt(link *Edge, device *entity.Entity) (first entity.Seq, done bool, err error) {
 	first, err = x.store.readFirstReceipt(link)
-	if err != nil || first == 0 || !x.store.tx.Has(protocol.ErasedReceipts) {
+	if err != nil {
 		return first, true, err
+	}
+	if first == 0 || !x.store.tx.Has(protocol.ErasedReceipts) {
+		return first, true, nil
 	}
 	devices, err := x.store.finder.OpenByID(link.Target.Collection)
 	if err != nil {
