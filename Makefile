@@ -104,9 +104,12 @@ layers:
 test: require-go
 	$(GO) test -short -vet=off ./...
 
-# Runs "go test ./...". The short form omits the tests that "make test" runs in the same way.
+# Runs "go test ./...". The short form omits the tests that "make test" runs in the same way. It also
+# omits the longest tests of faults, for which it has "soak-ci", "survive" and "planned".
+LONG_FAULTS = Test.*SurvivesLeaderKills TestMoveFilesToObjectStore
 test-all:
-	$(GO) test $(if $(SHORT),-vet=off $$(.ci/expensive-tests),./...)
+	$(GO) test -timeout 30m $(if $(SHORT),-vet=off -skip $(call pattern,$(LONG_FAULTS)) \
+		$$(.ci/expensive-tests | grep -vx -e ./bench -e ./node),./...)
 
 # Runs the tests at full size, and those that need curl, openssl or Node.js. The packages run one at
 # a time, because several of them use all CPUs, and their servers have the timeouts of production.
