@@ -106,7 +106,7 @@ test: require-go
 
 # Runs "go test ./...". The short form omits the tests that "make test" runs in the same way. It also
 # omits the longest tests of faults, for which it has "soak-ci", "survive" and "planned".
-LONG_FAULTS = Test.*SurvivesLeaderKills TestMoveFilesToObjectStore
+LONG_FAULTS = Test.*SurvivesLeaderKill TestMoveFilesToObjectStore
 test-all:
 	$(GO) test -timeout 30m $(if $(SHORT),-vet=off -skip $(call pattern,$(LONG_FAULTS)) \
 		$$(.ci/expensive-tests | grep -vx -e ./bench -e ./node),./...)
