@@ -416,7 +416,7 @@ test('the writes that version 0.3 stored are kept', async (t) => {
   }))
     device.items.set(`trellis:${device.app.url}:${device.user.uuid}:${name}`, JSON.stringify(value))
   device = restart(t, device, { isDown: true })
-  await assert.rejects(pageOf(device.todos.find`done = false`), UnavailableError)
+  assert.equal(await pageOf(device.todos.find`done = false`), '…')
   device.isDown = false
   await device.queue.flush()
   assert.equal((await admin.collection('todos').get(uuid)).done, true)
