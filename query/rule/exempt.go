@@ -54,7 +54,10 @@ func (src *Source) exemptRange(c entity.CollectionID, key *entity.Constraint) (l
 // probeExempt completes a probe whose key has found nothing. It returns [ErrProbeLimit] if the
 // subquery of a rule matches an exempt entity, so that the result is unknown and grants no access.
 func (src *Source) probeExempt(s *ql.Subquery, value entity.ID, accept func(*entity.Entity) (bool, error)) error {
-	if src.RejectsExempt || !s.Stored || !needsEveryEntity(s) || slices.Contains(src.complete, s) {
+	if !s.Stored || !needsEveryEntity(s) {
+		return nil
+	}
+	if src.RejectsExempt || slices.Contains(src.complete, s) {
 		return nil
 	}
 	c, settings, err := src.Collection(s.Collection)
