@@ -55,6 +55,7 @@ type preamble struct {
 	header         *transfer.Header     // nil for foreign data
 	migrations     []transfer.Migration // nil if the export does not list them
 	hasApplication bool
+	hasRules       bool // whether one of the collections has rules
 	collections    []string
 	undeclared     entity.Renames // renames that would change the meaning of one of the collections
 }
@@ -77,6 +78,9 @@ func readPreamble(body []byte) (p preamble) {
 				p.migrations = line.Application.Migrations
 			}
 		case line.Kind == transfer.KindCollection:
+			if s := line.Collection.Settings; s != nil && s.Rules != nil {
+				p.hasRules = true
+			}
 			if typ, err := supportedType(line.Collection.Name, 0); err == nil {
 				p.collections = append(p.collections, typ.Collection)
 				model := cmp.Or(line.Collection.Settings, &transfer.Settings{}).Model

@@ -72,10 +72,27 @@ func (im *lineImport) implyApplication(start preamble, body []byte) error {
 		return nil
 	}
 	if _, _, err := transfer.Verify(bytes.NewReader(body)); err != nil {
-		return nil //nolint:nilerr // the body is only a part
+		return im.checkPartWithoutApplication(start)
 	}
 	header, _, _ := bytes.Cut(body, []byte("\n"))
 	return im.runPass(fmt.Appendf(nil, "%s\n%s\n", header, transfer.ImpliedApplication))
+}
+
+// checkPartWithoutApplication rejects a part that may be from an export before release 0.1.0 if
+// the target has the access mode "owner", whose users could otherwise change all imported data.
+func (im *lineImport) checkPartWithoutApplication(start preamble) error {
+	if start.hasRules || start.header.Migrations != nil {
+		return nil
+	}
+	_, owned, err := im.options.keepsSettings()
+	if err != nil {
+		return err
+	}
+	if !owned {
+		return nil
+	}
+	return fault.New(fault.PreconditionFailed, "the collections have no rules, and the request has no application line; "+
+		`use "trellis import", or add the line %s after the header`, transfer.ImpliedApplication)
 }
 
 // startRestore treats the lines that follow a header as stored state.

@@ -152,7 +152,7 @@ func TestFrozenNodeGrows(t *testing.T) {
 }
 
 func TestFrozenExport(t *testing.T) {
-	eachFrozen(t, "node.json", func(f *frozen, _ uint32) {
+	eachFrozen(t, "node.json", func(f *frozen, version uint32) {
 		s := f.startEmpty()
 		root := []string{"Authorization: " + basicAuthorization(f.Superuser, f.Password)}
 		post := func(target, body string, headers ...string) apitest.Response {
@@ -161,6 +161,14 @@ func TestFrozenExport(t *testing.T) {
 		org, app, _ := strings.Cut(f.App[1:], "/")
 		post("/management/orgs", fmt.Sprintf(`{"organization":%q,"username":"dana","name":"Dana","email":"dana@example.test","password":"dana-secret"}`, org))
 		post("/management/orgs/"+org+"/apps", fmt.Sprintf(`{"name":%q,"access":"owner"}`, app))
+		if version == earlyProtocol { // Without its trailer, the file is only a part.
+			lines := strings.SplitAfter(strings.TrimSpace(string(f.read("export.ndjson"))), "\n")
+			token := post("/management/token", `{"grant_type":"password","username":"dana","password":"dana-secret"}`).Fields["access_token"]
+			a, err := s.Do("POST", "/management/orgs/"+org+"/apps/"+app+"/import?part=entities", fmt.Sprint(token), strings.Join(lines[:len(lines)-1], ""))
+			if err != nil || a.Status != 412 {
+				f.Errorf("a part without an application line: got %d %.200s, %v; want 412", a.Status, a.Body, err)
+			}
+		}
 		for _, part := range []string{"entities", "edges"} {
 			target := "/management/orgs/" + org + "/apps/" + app + "/import?credentials=true&part=" + part
 			if a := post(target, string(f.read("export.ndjson")), "Content-Type: application/x-ndjson"); strings.Contains(a.Body, `"line"`) {
