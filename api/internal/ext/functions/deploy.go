@@ -203,7 +203,10 @@ func (s *Service) newProgram(app *wire.Application, bundle func(context.Context)
 
 // loadManifest validates a bundle and returns its manifest.
 func (s *Service) loadManifest(ctx context.Context, app *wire.Application, b sandbox.Bundle, renames entity.Renames) (entity.Manifest, error) {
-	program := s.newProgram(app, func(context.Context) (sandbox.Bundle, error) { return b, nil })
+	program := s.newProgram(app, func(ctx context.Context) (sandbox.Bundle, error) {
+		_, err := scanNames(ctx, b.Code)
+		return b, err
+	})
 	defer program.Close()
 	exports, err := s.listExports(ctx, app, program)
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 // separate instance while the mutation is suspended in the write. The mutation's code therefore
 // cannot skip the hook, interleave with it or share state with it.
 
-// hookRejection is a hook's Rejection of a write, which is thrown in the mutation.
+// hookRejection is a Rejection that the host throws in a function, usually on behalf of a hook.
 type hookRejection struct{ reason, message, property string }
 
 func (e *hookRejection) Error() string { return e.reason + ": " + e.message }
@@ -42,7 +42,7 @@ func (tx *transaction) runHook(ctx context.Context, c *collection, f *entity.Fun
 		tx.hooks = &hookRunner{service: r.service, app: r.app, caller: r.caller}
 	}
 	var cause error
-	if err := r.guest.Block(func() { result, cause, _ = tx.hooks.run(ctx, r.deployment, f, c.Name, v) }); err != nil {
+	if err := r.guest.Block(func() { result, cause, _ = tx.hooks.run(ctx, r.deployment, f, c.Name, v, tx.declared(c)) }); err != nil {
 		return result, err
 	}
 	if failed := guestFailure(cause); failed != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/document"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/ext/functions/sandbox"
+	"github.com/trellisdb/trellis/api/internal/ext/functions/spelling"
 	"github.com/trellisdb/trellis/api/internal/ext/validation"
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
@@ -46,7 +47,7 @@ type hookRunner struct {
 // run runs the hook f on one version. If it fails, cause is the original error and err is the error
 // for the client. If the deployment has been replaced, both are errReplaced. The context must have
 // a budget, to which the caller must charge the patch.
-func (h *hookRunner) run(ctx context.Context, d *deployed, f *entity.Function, typ string, v *command.HookVersion) (result validation.HookResult, cause, err error) {
+func (h *hookRunner) run(ctx context.Context, d *deployed, f *entity.Function, typ string, v *command.HookVersion, declared spelling.Declared) (result validation.HookResult, cause, err error) {
 	numbers := hookNumbers{offered: v.Numbers}
 	// The arguments, and the write that waits for the hook, each hold copies of the versions.
 	budget := fairshare.BudgetOf(ctx)
@@ -70,6 +71,7 @@ func (h *hookRunner) run(ctx context.Context, d *deployed, f *entity.Function, t
 	r := h.service.newRunWith(limits, h.app, d, f, h.caller, args)
 	defer r.release()
 	r.omitRecord = h.omitRecord
+	r.hooked = declared
 	cause = sandbox.ErrCPU
 	if r.runtime.cpu > 0 {
 		cause = r.execute(ctx)
@@ -96,6 +98,9 @@ func (h *hookRunner) run(ctx context.Context, d *deployed, f *entity.Function, t
 	default:
 		result, cause = h.resultOf(ctx, f.Collection, v, r.result.JSON, numbers.read...)
 		r.result.JSON = nil
+		if cause == nil && result.Invalid == nil {
+			cause = h.checkNames(ctx, r, v, &result)
+		}
 	}
 	if err = r.finish(r.result, cause); cause == nil {
 		result.Numbers = numbers.read
@@ -234,12 +239,14 @@ func (h *hookSession) Run(ctx context.Context, call *validation.HookCall, yield 
 	if err != nil {
 		return err
 	}
+	paths := s.newStoredPaths(ctx, h.number, call.Collection)
+	defer paths.memory.Release()
 	for i := range call.Versions {
 		v := call.Versions[i]
 		if len(v.Former) > 0 {
 			v.Numbers = nil // They are already properties of the entity.
 		}
-		result, cause, err := h.runner.run(ctx, d, f, typ.Name, &v)
+		result, cause, err := h.runner.run(ctx, d, f, typ.Name, &v, paths.get)
 		if errors.Is(err, errReplaced) {
 			return validation.ErrDeploymentChanged
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 
+	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/email"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/ext"
@@ -34,6 +35,7 @@ func Install(h *ext.Host, cfg Config, validator *validation.Validator, proposer 
 
 	proposer.SetHooks(s)
 	h.DataWrites.Wrap(Meter)
+	h.DataWrites.Wrap(func(next cluster.Proposer) cluster.Proposer { return actionProposer{s, next} })
 	h.Node.ListenForCalls(s.WakeQueue)
 	h.Hooks.PreferLeader = s.PreferLeader
 	h.Hooks.EndpointAt = func(ctx context.Context, app *wire.Application, path string) (string, error) {

@@ -144,7 +144,7 @@ func TestLargeExportsAreNotDecoded(t *testing.T) {
 func TestArgumentsOfHooksNeedMemory(t *testing.T) {
 	budget := fairshare.NewResources(4<<20, nil).NewBudget(fairshare.Client{})
 	large := &command.HookVersion{Entity: []byte(`{"a":"` + strings.Repeat("x", 1<<20) + `"}`)}
-	_, _, err := new(hookRunner).run(fairshare.WithBudget(t.Context(), budget), nil, nil, "item", large)
+	_, _, err := new(hookRunner).run(fairshare.WithBudget(t.Context(), budget), nil, nil, "item", large, nil)
 	if !fault.Is(err, fault.QueryTooCostly) || budget.Used() != 0 {
 		t.Errorf("got %v with %d bytes charged", err, budget.Used())
 	}

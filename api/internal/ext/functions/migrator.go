@@ -60,8 +60,9 @@ func (s *Service) NewMigrator(ctx context.Context, app *wire.Application, op *co
 		return nil, err
 	}
 	m.bundle = &deployed{app: app.Number, org: app.Organization, manifest: bundle.Manifest}
-	m.bundle.programs[basicProgram] = s.newProgram(app, func(context.Context) (sandbox.Bundle, error) {
-		return sandbox.Bundle{Code: string(bundle.Code), SourceMap: string(bundle.SourceMap)}, nil
+	m.bundle.programs[basicProgram] = s.newProgram(app, func(ctx context.Context) (sandbox.Bundle, error) {
+		b := sandbox.Bundle{Code: string(bundle.Code), SourceMap: string(bundle.SourceMap)}
+		return b, s.programs.scan(ctx, m.bundle, b.Code)
 	})
 	return m, nil
 }
@@ -252,7 +253,16 @@ func opNextEntity(_ context.Context, r *run, _ string) (string, error) {
 	if s.isDone() || (s.done%cpuCheckInterval == 1 && r.guest.CPU() >= stepCPU) {
 		return "null", nil
 	}
-	s.offered = new(s.entities[s.done])
+	e := s.entities[s.done]
+	c, err := r.tx.collection(r.function.Collection)
+	if err != nil {
+		return "", err
+	}
+	e.JSON, err = r.deployment.names.Load().Respell(e.JSON, r.tx.declared(c))
+	if err != nil {
+		return "", err
+	}
+	s.offered = &e
 	s.offeredBytes = len(s.offered.JSON) + validation.NumberMapBytes(s.offered.JSON)
 	clear(r.integers)
 	r.integers.Add(s.offered.JSON)

@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/ext/functions/sandbox"
+	"github.com/trellisdb/trellis/api/internal/ext/functions/spelling"
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/record"
@@ -34,9 +37,11 @@ type deployed struct {
 	org      entity.ID
 	number   uint64
 	manifest entity.Manifest
-	size     int64 // memory of the manifest, in bytes
+	// names is nil until a program has loaded the code.
+	names atomic.Pointer[spelling.Names]
 
 	// The following fields are guarded by programs.mu.
+	size     int64                          // memory of the manifest and the names, in bytes
 	programs [programKinds]*sandbox.Program // each is nil until its first run
 	dropped  bool
 }
@@ -156,9 +161,42 @@ func (s *Service) program(d *deployed, rt *runtime) (*sandbox.Program, error) {
 			b, err = readBundle(v.Transient(), d.app)
 			return err
 		})
-		return b, err
+		if err != nil {
+			return b, err
+		}
+		return b, s.programs.scan(ctx, d, b.Code)
 	}})
 	return d.programs[kind], nil
+}
+
+// scan sets d.names, unless another program of the deployment has done so.
+func (p *programs) scan(ctx context.Context, d *deployed, code string) error {
+	if d.names.Load() != nil {
+		return nil
+	}
+	names, err := scanNames(ctx, code)
+	if err != nil {
+		return err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if d.names.CompareAndSwap(nil, names) && p.byApp[d.app] == d {
+		d.size += int64(names.Bytes())
+		p.size += int64(names.Bytes())
+	}
+	return nil
+}
+
+// scanNames calls [spelling.Scan] in a CPU slot.
+func scanNames(ctx context.Context, code string) (names *spelling.Names, err error) {
+	err = fairshare.BudgetOf(ctx).Compute(ctx, len(code), func() error {
+		names, err = spelling.Scan(code)
+		return err
+	})
+	if errors.Is(err, spelling.ErrTooManyNames) {
+		return nil, &sandbox.Exception{Message: err.Error()}
+	}
+	return names, err
 }
 
 func readBundle(v *storage.View, app entity.AppID) (sandbox.Bundle, error) {

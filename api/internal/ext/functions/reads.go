@@ -41,10 +41,11 @@ func opProperty(_ context.Context, r *run, payload string) (string, error) {
 	memory := readMemory{guest: r.guest}
 	defer memory.release()
 	properties, err := r.tx.truncator.Properties(in.Truncated, memory.reserve)
-	m, _ := jsontext.Find(properties, casefold.String(in.Name))
-	value := m.Value
+	var value []byte
 	if in.All {
 		value = listProperties(properties)
+	} else if m, found := jsontext.Find(properties, casefold.String(in.Name)); found && m.IsExactly(in.Name) {
+		value = m.Value
 	}
 	countErr := r.tx.countBytes(len(value))
 	result := "[" + string(value) + "]"
@@ -125,6 +126,11 @@ func (tx *transaction) read(_ context.Context, c *collection, in *request) ([]by
 	result, err := tx.fetch(call, &read, in.Expand)
 	if err != nil {
 		return nil, err
+	}
+	if in.Source != "connections" {
+		if err := tx.checkResults(c, req.Query, &result); err != nil {
+			return nil, err
+		}
 	}
 	// A "direct" query has no cursor, so a limit clause can shorten it, but a page size cannot.
 	if req.Query.Limit != "" {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/ext/functions/sandbox"
+	"github.com/trellisdb/trellis/api/internal/ext/functions/spelling"
 	"github.com/trellisdb/trellis/api/internal/ext/validation"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/internal/fairshare"
@@ -104,6 +105,8 @@ type run struct {
 	endpoint *endpointCall
 	// step is nil unless the function is a migration.
 	step *migrationStep
+	// hooked is nil unless the function is a hook. It can block.
+	hooked spelling.Declared
 	// inputBytes is the size of the request body and the secrets that an action keeps.
 	inputBytes int
 	// onStart, if not nil, is called when an action has been admitted.
@@ -292,13 +295,9 @@ type callError struct{ error }
 
 func (e callError) Unwrap() error { return e.error }
 
-// validateArgs returns an IllegalArgument error unless args have distinct names and match the
-// schema of f. It releases the CPU slot, because the validator can block.
+// validateArgs returns an IllegalArgument error unless args match the schema of f. It releases the
+// CPU slot, because the validator can block.
 func (r *run) validateArgs(ctx context.Context, f *entity.Function, args []byte) (err error) {
-	err = checkArgNames(f, args)
-	if err != nil {
-		return err
-	}
 	if f.Args == "" {
 		return nil
 	}
@@ -318,24 +317,6 @@ func (r *run) validateArgs(ctx context.Context, f *entity.Function, args []byte)
 	return nil
 }
 
-// checkArgNames rejects top-level names that differ only in case. A function that removes one of
-// them would otherwise keep the other.
-func checkArgNames(f *entity.Function, args []byte) error {
-	if jsontext.First(args) != '{' {
-		return nil
-	}
-	spellings := map[string]string{}
-	for m := range jsontext.Members(args) {
-		name, folded := m.Name(), m.Folded()
-		other, seen := spellings[folded]
-		if seen && other != name {
-			return fault.New(fault.IllegalArgument, "invalid arguments for function %s: the names %.100q and %.100q must not differ only in case; send one of them", f.Name, other, name).WithProperty(name)
-		}
-		spellings[folded] = name
-	}
-	return nil
-}
-
 // opStart validates the arguments and returns them with the caller.
 func opStart(ctx context.Context, r *run, _ string) (string, error) {
 	if r.tx != nil {
@@ -346,11 +327,15 @@ func opStart(ctx context.Context, r *run, _ string) (string, error) {
 	} else if err != nil {
 		return "", err
 	}
+	args, err := r.input()
+	if err != nil {
+		return "", err
+	}
 	user := "null"
 	if !r.caller.User.IsZero() {
 		user = fmt.Sprintf(`{"uuid":"%s","username":%s}`, r.caller.User, jsontext.AppendString(nil, r.caller.username))
 	}
-	return fmt.Sprintf(`{"user":%s,"admin":%t,"args":%s}`, user, r.caller.Admin, r.args), nil
+	return fmt.Sprintf(`{"user":%s,"admin":%t,"args":%s}`, user, r.caller.Admin, args), nil
 }
 
 func opReturn(_ context.Context, r *run, payload string) (string, error) {

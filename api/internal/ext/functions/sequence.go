@@ -71,6 +71,13 @@ func (tx *transaction) check(ctx context.Context, c *collection, op command.Op, 
 	if skipUnchanged && bytes.Equal(former.JSON, next.JSON) {
 		return &checkedWrite{next: former}, nil
 	}
+	written := next.JSON
+	if former != nil {
+		written = difference(former.JSON, written)
+	}
+	if err := tx.run.deployment.checkWritten(c.Collection, written, tx.declared(c)); err != nil {
+		return nil, err
+	}
 	if err := tx.advanceCounters(c, former, next); err != nil {
 		return nil, err
 	}

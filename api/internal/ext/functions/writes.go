@@ -217,8 +217,8 @@ func (tx *transaction) patch(ctx context.Context, c *collection, former *version
 }
 
 // withoutRespelled removes the members of a patch that repeat a stored value under another
-// spelling. Reading a property can rename it, and { ...entity } must remain a valid patch. Declared
-// properties are kept, so that the write sequence rejects or repairs their spelling.
+// spelling, so that a trigger can write back its entity; see [run.respelled]. Declared properties
+// are kept, so that the write sequence rejects or repairs their spelling.
 func withoutRespelled(paths *model.Paths, stored, patch []byte) []byte {
 	current := validation.PatchedMembers(stored, patch)
 	var kept jsontext.Builder

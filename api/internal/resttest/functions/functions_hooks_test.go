@@ -188,8 +188,8 @@ func checkNoBypass(t *testing.T, s *resttest.Shop) {
 	}
 }
 
-func TestHooksIgnoreTheCaseOfPropertyNames(t *testing.T) {
-	s := resttest.NewShop(t, scriptedHook)
+func TestHooksSeeNamesAsTheirCodeSpellsThem(t *testing.T) {
+	s := resttest.NewShop(t, scriptedHook+"\nconst isOk = (entity) => entity.isOk")
 	for _, spelling := range []string{"isOk", "ISOK", "isok", "\u0130sO\u212a"} {
 		create := func(code string) apitest.Call {
 			return resttest.ShopRequest(s.LeeToken, "POST", "/things", apitest.Object{spelling: "marker", "code": code})
@@ -198,22 +198,12 @@ func TestHooksIgnoreTheCaseOfPropertyNames(t *testing.T) {
 			s.Fails(resttest.Rejected, "denied", create("if ("+check+") throw new Rejection('denied')"))
 		}
 		for _, code := range []string{
-			"delete entity.isOk; entity", "entity.isOk = 0; entity", "const { isOk, ...rest } = entity; rest",
+			"delete entity.isOk; entity", "entity.isOk = 0; entity", "const { isOk, ...rest } = entity; rest", "({ ...entity, isOk: 0 })",
 		} {
 			if a := s.OK(create(code)); strings.Contains(a.Text, "marker") {
 				t.Errorf("hook %q kept the value of %q: %s", code, spelling, a.Text)
 			}
 		}
-		// Without a read, the result has both spellings.
-		for _, code := range []string{"({ ...entity, isOk: 0 })", "({ isOk: 0, ...entity, isOk: 0 })"} {
-			if spelling != "isOk" {
-				s.Fails("400 illegal_argument", "duplicate property", create(code))
-			} else if a := s.OK(create(code)); strings.Contains(a.Text, "marker") {
-				t.Errorf("hook %q kept the value: %s", code, a.Text)
-			}
-		}
-		created := s.OK(create("if (former?.isOk) throw new Rejection('denied')"))
-		s.Fails(resttest.Rejected, "denied", resttest.ShopRequest(s.LeeToken, "PUT", "/things/"+created.Str("entities", 0, "uuid"), `{"n":1}`))
 	}
 }
 

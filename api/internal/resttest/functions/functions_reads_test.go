@@ -59,7 +59,7 @@ func TestAllKindsOfFunctionsReadAlike(t *testing.T) {
 		}
 	}
 	s.Returns(`[false,["expand"],false,"NO",1,"p1","p2"]`, s.Eval("read", start+js(`const e = await posts.expand('writer').first()
-		return ['metadata' in await posts.first(), Object.keys(e.metadata), 'metadata' in steps(e).writer, steps(e).writer.country,
+		return ['metadata' in await posts.first(), Object.keys(e.metadata), 'metadata' in steps(e).writer, steps(e).writer.Country,
 			await writers.connected('bob', 'likes').count(), names(steps(await writers.get('bob', {expand: ['connections:likes']}))['connections:likes'].entities),
 			names(await posts.find~direct p2, p1~.take(1))]`)))
 }
@@ -130,7 +130,7 @@ func TestQueriesAfterWritesUseOtherFeatures(t *testing.T) {
 	s.AsAdmin("PUT", "/bills/_settings", `{"sequences":{"Number":{}}}`)
 	const create = `await c('bills').create({n: 1}); return `
 	s.Returns(`1`, s.Eval("write", create+`(await c('bills').first()).n`))
-	s.Returns(`2`, s.Eval("write", create+`(await c('bills').first()).number`))
+	s.Returns(`2`, s.Eval("write", create+`(await c('bills').first()).Number`))
 	s.Fails(resttest.FunctionFailed, "assigned at commit", s.Eval("write", create+js(`c('bills').find~number > 0~.count()`)))
 }
 

@@ -2,12 +2,16 @@ package functions_test
 
 import (
 	"fmt"
+	"math/rand/v2"
+	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/resttest"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
 func TestArgumentsCannotOverrideAPropertyWithAnotherSpelling(t *testing.T) {
@@ -40,97 +44,165 @@ export const flatten = before('nested', ({ entity: { name, args } }) => ({ ...ar
 	}
 }
 
-func TestMapInArgumentsHasCheapLookups(t *testing.T) {
+func TestInputIsPlain(t *testing.T) {
 	s := resttest.NewShop(t, `
-export const count = query((ctx, { ids, map }) => {
-  for (const id of ids) if (!map['other' + id]) map['other' + id] = 1
-  return [Object.keys(map).length, map.OTHER7]
-})`)
-	var ids, members []string
-	for i := range 1000 { // A scan of the map for each lookup would exceed the CPU limit.
-		ids = append(ids, strconv.Itoa(i))
-		members = append(members, `"key`+strconv.Itoa(i)+`":1`)
+const describe = (input) => [input.map.aB ?? null, input.map.Ab, 'ab' in input.map, Object.keys(input.map), input.list.length]
+export const read = query((ctx, args) => describe(args))
+export const store = mutation((ctx, args) => ctx.collection('maps').create(args))
+export const stored = query(async (ctx) => describe(await ctx.collection('maps').first()))
+export const hook = before('hooked', ({ entity }) => ({ seen: describe(entity) }))`)
+	const input, want = `{"map":{"Ab":1,"ab.c":2},"list":[{"length":9}]}`, `[null,1,false,["Ab","ab.c"],1]`
+	s.Returns(want, resttest.FunctionCall(s.AdminToken, "read", input))
+	mentions(s, s.AsAdmin("POST", "/hooked", input), want)
+
+	rejected := s.Fails(resttest.Rejected, `"additionalProperties"`, resttest.FunctionCall(s.AdminToken, "store", input))
+	if rejected.Str("reason") != "ambiguous_property" || rejected.Str("property") != "map.Ab" {
+		t.Error(rejected.Text)
 	}
-	args := `{"ids":[` + strings.Join(ids, ",") + `],"map":{` + strings.Join(members, ",") + `}}`
-	mentions(s, s.OK(resttest.FunctionCall(s.AdminToken, "count", args)), "[2000,1]")
+	s.AsAdmin("PUT", "/maps/_settings", `{"schema":{"properties":{"map":{"additionalProperties":{"type":"number"}}}}}`)
+	s.OK(resttest.FunctionCall(s.AdminToken, "store", input))
+	s.Returns(want, resttest.FunctionCall(s.AdminToken, "stored", "{}"))
 }
 
-func TestRemovingANestedPathRemovesAllItsForms(t *testing.T) {
-	s := resttest.NewShop(t, `
-const strip = (input) => {
-  delete input.shop?.approved
-  for (const line of input.lines ?? []) delete line.price?.net
-  return input
+func TestCodeThatReliedOnAnotherSpellingGetsAnError(t *testing.T) {
+	s := resttest.NewShop(t, js(`
+export const echo = query((ctx, { title }) => title)
+export const list = query(async (ctx) => (await ctx.collection('posts').find~title = 'a'~.all()).map((post) => post.title))
+export const skus = query((ctx) => ctx.collection('posts').find~lines.sku = 1~.all())
+export const anySku = query((ctx) => ctx.collection('posts').find~lines any (sku = 1)~.count())`))
+	s.Fails("400 illegal_argument", `"Title" must be spelled "title"`, resttest.FunctionCall(s.AdminToken, "echo", `{"Title":"a"}`))
+	s.AsAdmin("POST", "/posts", `{"Title":"a","lines":[{"sku":1}]}`)
+	s.Fails(resttest.Rejected, `the stored property "Title" differs only in case from "title"`, resttest.FunctionCall(s.AdminToken, "list", "{}"))
+	s.Fails(resttest.Rejected, `"type": "array"`, resttest.FunctionCall(s.AdminToken, "skus", "{}"))
+	s.Returns("1", resttest.FunctionCall(s.AdminToken, "anySku", "{}"))
+	s.AsAdmin("PUT", "/posts/_settings", `{"schema":{"properties":{"lines":{"type":"array"}}}}`)
+	s.OK(resttest.FunctionCall(s.AdminToken, "skus", "{}"))
 }
-const store = (ctx, args) => ctx.collection('items').create(strip(args))
-export const read = query((ctx, args) => strip(args)), mutate = mutation(store), act = action(store)
-export const hook = before('hooked', ({ entity }) => strip(entity))
-export const copy = query((ctx, args) => [structuredClone(args), Object.freeze(args.shop), { ...args.shop }, args.lines.concat(1).sort()])`)
-	for body, want := range map[string]string{
-		`{"shop":{"Approved":true,"Title":"a"}}`:      `"shop":{"Title":"a"}`,
-		`{"SHOP":{"APPROVED":true,"n":1}}`:            `:{"n":1}`,
-		`{"lines":[{"Price":{"NET":true,"n":1}}]}`:    `"lines":[{"price":{"n":1}}]`,
-		`{"shop":{"hosts":{"a":1,"a.example":2}}}`:    `"hosts":{"a":1,"a.example":2}`,
-		`{"Shop.approved":true}`:                      "use a nested object",
-		`{"shop":{"n":1},"shop.approved":true}`:       "use a nested object",
-		`{"lines":[{"price.net":true}]}`:              "use a nested object",
-		`{"shop":{"approved":false,"Approved":true}}`: "differ only in case",
-		`{"shop":[{"Approved":true}]}`:                "elements of an array",
-	} {
-		calls := []apitest.Call{resttest.ShopRequest(s.AdminToken, "POST", "/hooked", body)}
-		for _, function := range []string{"read", "mutate", "act"} {
-			calls = append(calls, resttest.FunctionCall(s.AdminToken, function, body))
+
+func TestUsergridClientsChooseTheCaseOfNames(t *testing.T) {
+	s := resttest.NewShop(t, `
+export const hook = before('posts', ({ entity, former }) => ({ ...entity, length: entity.title.length + (former?.title.length ?? 0) }))
+export const trigger = after('notes', (ctx, { entity }) => ctx.collection('copies').create({ name: { ...entity }.title }))`)
+	mentions(s, s.OK(resttest.ShopRequest(s.LeeToken, "POST", "/posts", `{"name":"p","Title":"abc"}`)), `"Title":"abc"`, `"length":3`)
+	mentions(s, s.OK(resttest.ShopRequest(s.LeeToken, "PUT", "/posts/p", `{"TITLE":"a"}`)), `"length":4`)
+	s.OK(resttest.ShopRequest(s.LeeToken, "POST", "/notes", `{"TITLE":"abc"}`))
+	waittest.Until(t, "the trigger has run", func() bool {
+		return s.Request(resttest.ShopRequest(s.AdminToken, "GET", "/copies/abc", nil)).Status == 200
+	})
+}
+
+// filters are ways in which code removes the path PATH, whose last name is NAME and whose parent is
+// PARENT, from a copy of its input.
+var filters = []string{
+	`const copy = structuredClone(input); delete copyPARENT?.NAME; return copy`,
+	`const copy = JSON.parse(JSON.stringify(input)); if (copyPARENT?.NAME) copyPARENT.NAME = false; return copy`,
+	`const { NAME } = inputPARENT ?? {}; if (NAME) throw new Rejection('denied'); return { ...input }`,
+	`return JSON.parse(JSON.stringify(input, (key, value) => (['NAME'].includes(key) ? undefined : value)))`,
+}
+
+// disguise returns an object in which queries find true at a path. Its form is usually not the path's.
+func disguise(r *rand.Rand, path []string) string {
+	if len(path) == 0 {
+		return "true"
+	}
+	names := 1
+	if r.IntN(4) == 0 {
+		names += r.IntN(len(path))
+	}
+	name := strings.Join(path[:names], ".")
+	if r.IntN(3) == 0 {
+		at := r.IntN(len(name))
+		name = name[:at] + strings.ToUpper(name[at:at+1]) + name[at+1:]
+	} else if r.IntN(8) == 0 {
+		name = strings.NewReplacer("k", "\u212a", "i", "İ", "I", "i").Replace(name)
+	}
+	value := disguise(r, path[names:])
+	if names < len(path) && r.IntN(4) == 0 {
+		value = `[{"n":1},` + value + `]`
+	}
+	return fmt.Sprintf(`{"n":%d,%q:%s}`, r.IntN(9), name, value)
+}
+
+// Whatever code has seen as absent or false is also absent or false for its queries, for the queries
+// of clients and for rules, unless the call is rejected.
+func TestFilteredInputHasOneMeaning(t *testing.T) {
+	t.Parallel()
+	seed := rand.Uint64()
+	t.Log("seed", seed)
+	r := rand.New(rand.NewPCG(seed, 0))
+	s := resttest.ShopIn(apitest.NewWorld(t))
+	s.OK(apitest.Call{Method: "PUT", Path: resttest.ShopManagement + "/access", Token: s.AdminToken, Body: `{"access":"owner","grants":"revoke"}`})
+	stored, rejected := 0, 0
+	for round := range 12 {
+		var path []string
+		for _, at := range r.Perm(5)[:1+round%3] {
+			path = append(path, []string{"shop", "isKnown", "ok", "review", "kind"}[at])
 		}
-		for _, call := range calls {
-			a := s.Request(call)
-			if !strings.Contains(a.Text, want) || a.Status >= 500 {
-				t.Errorf("%s with %s: got %s, want %s", call.Path, body, a.Text, want)
+		dotted := strings.Join(path, ".")
+		plain, hooked := "plain"+strconv.Itoa(round)+"s", "hooked"+strconv.Itoa(round)+"s"
+		rule := "true"
+		if r.IntN(2) == 0 {
+			rule = dotted + " = true"
+		}
+		for _, name := range []string{plain, hooked} {
+			s.AsAdmin("PUT", "/"+name+"/_settings", fmt.Sprintf(`{"rules":{"read":%q,"create":"true"}}`, rule))
+		}
+		parent := strings.Join(slices.Concat([]string{""}, path[:len(path)-1]), "?.")
+		filter := strings.NewReplacer("PARENT.", strings.ReplaceAll(parent, "?", "")+".", "PARENT", parent, "NAME", path[len(path)-1]).Replace(filters[round/3])
+		s.DeployConfirmed(js(strings.NewReplacer("FILTER", filter, "PATH", dotted, "PLAIN", plain, "HOOKED", hooked).Replace(`
+const filter = (input) => { FILTER }
+const users = { allow: 'users' }, create = (ctx, input) => ctx.collection('PLAIN').create(filter(input)).then(() => {})
+const update = async (ctx, input) => { await ctx.collection('PLAIN').update(await ctx.collection('PLAIN').create({ n: 0 }), filter(input)) }
+export const mutate = mutation(users, create), act = action(users, create), change = mutation(users, update), put = action(users, update)
+export const parse = mutation(users, (ctx, text) => create(ctx, JSON.parse(text)))
+export const batch = action(users, async (ctx, input) => {
+  await ctx.app.request('POST', '/_batch', { operations: [{ method: 'POST', path: '/PLAIN', body: filter(input) }] })
+})
+export const serve = endpoint(async (ctx, request) => { await create(ctx, await request.json()); return new Response('{}') })
+export const relay = mutation(users, async (ctx, input) => { await ctx.collection('HOOKED').create(input) })
+export const hook = before('HOOKED', ({ entity }) => filter(entity))
+export const count = query(async (ctx) => (await ctx.collection('PLAIN').find~PATH = true~.count()) + (await ctx.collection('HOOKED').find~PATH = true~.count()))`)))
+		for range 12 {
+			input := disguise(r, path)
+			calls := []apitest.Call{resttest.ShopRequest(s.LeeToken, "POST", "/"+hooked, input), resttest.FunctionCall(s.LeeToken, "parse", strconv.Quote(input))}
+			for _, name := range []string{"mutate", "act", "change", "put", "batch", "serve", "relay"} {
+				calls = append(calls, resttest.FunctionCall(s.LeeToken, name, input))
+			}
+			for _, call := range calls {
+				a := s.Request(call)
+				if a.Status < 300 {
+					stored++
+				} else {
+					rejected++
+				}
+				visible := s.AsAdmin("GET", "/"+plain+"?ql="+url.QueryEscape(dotted+" = true"), nil).Text + s.AsAdmin("GET", "/"+hooked+"?ql="+url.QueryEscape(dotted+" = true"), nil).Text
+				if rule != "true" {
+					visible += s.OK(resttest.ShopRequest(s.LeeToken, "GET", "/"+plain, nil)).Text + s.OK(resttest.ShopRequest(s.LeeToken, "GET", "/"+hooked, nil)).Text
+				}
+				isUnexplained := a.Status >= 500 && rule == "true" // A declared path fails the write that misspells it.
+				if strings.Contains(visible, `"n":`) || isUnexplained {
+					t.Fatalf("%s with %s under the rule %s and the filter %s: got %s, and queries find %s", call.Path, input, rule, filter, a.Text, visible)
+				}
 			}
 		}
+		s.Returns("0", resttest.FunctionCall(s.AdminToken, "count", "{}"))
 	}
-	copied := s.OK(resttest.FunctionCall(s.AdminToken, "copy", `{"shop":{"a":{"b":1}},"lines":[{"n":1}]}`))
-	mentions(s, copied, `[{"shop":{"a":{"b":1}},"lines":[{"n":1}]},{"a":{"b":1}},{"a":{"b":1}},[1,{"n":1}]]`)
-}
-
-func TestReadingANameOfAnArrayCannotMissItsElements(t *testing.T) {
-	s := resttest.NewShop(t, `
-export const read = query((ctx, { shop }) => shop.approved ?? 'absent')
-export const has = query((ctx, { shop }) => 'approved' in shop || 'absent')
-export const remove = query((ctx, { shop }) => delete shop.approved?.by && 'absent')`)
-	for _, function := range []string{"read", "has", "remove"} {
-		for body, want := range map[string]string{
-			`{"shop":[{"n":1},{"Approved":{"by":1}}]}`: "elements of an array",
-			`{"shop":[{"n":1},null]}`:                  "absent",
-		} {
-			a := s.Request(resttest.FunctionCall(s.AdminToken, function, body))
-			if !strings.Contains(a.Text, want) {
-				t.Errorf("%s with %s: got %s, want %s", function, body, a.Text, want)
-			}
-		}
+	if stored < 50 || rejected < 50 {
+		t.Errorf("%d calls succeeded and %d were rejected; want many of both", stored, rejected)
 	}
 }
 
-func TestMethodsOfAnArrayDoNotHideItsElements(t *testing.T) {
+func TestCodeCannotStoreAnArrayWhereARuleExpectsAnObject(t *testing.T) {
 	s := resttest.NewShop(t, `
-export const check = before('slots', ({ entity }) => {
-  if (entity.slot?.at < '2027' || entity.area?.map?.secret) throw new Rejection('denied', 'denied')
-  if (entity.shop && Object.hasOwn(entity.shop, 'verified')) throw new Rejection('denied', 'denied')
-  const { clips = [] } = entity
-  const lengths = clips.filter.call(clips, (clip) => clip.filter).map((clip) => clip.length)
-  return { ...entity, seen: [clips.length, lengths, clips.at(0)?.at ?? null, [...clips].length, Object.keys(clips)] }
-})`)
-	for body, want := range map[string]string{
-		`{"slot":{"at":"2020"}}`:                             "denied",
-		`{"slot":[{"at":"2020"}]}`:                           "elements of an array",
-		`{"slot":[[{"AT":"2020"}]]}`:                         "elements of an array",
-		`{"area":[{"map":{"secret":true}}]}`:                 "elements of an array",
-		`{"shop":[{"Verified":true}]}`:                       "elements of an array",
-		`{"slot":[{"n":1}],"shop":[{"n":1}]}`:                `"seen"`,
-		`{"clips":[{"length":9,"map":1,"filter":2,"at":3}]}`: `"seen":[1,[9],3,1,["0"]]`,
-	} {
-		a := s.Request(resttest.ShopRequest(s.AdminToken, "POST", "/slots", body))
-		if !strings.Contains(a.Text, want) {
-			t.Errorf("%s: got %s, want %s", body, a.Text, want)
-		}
+const create = (ctx, { review }) => { const fields = review; if (fields.ok) throw new Rejection('denied'); return ctx.collection('posts').create({ review }) }
+export const mutate = mutation(create), act = action(create)
+export const add = action((ctx, counts) => ctx.app.request('POST', '/_batch', { operations: [{ method: 'PUT', path: '/posts/p', add: counts }] }))
+export const signUp = action((ctx, user) => ctx.app.request('POST', '/users', user))`)
+	s.AsAdmin("PUT", "/posts/_settings", `{"rules":{"read":"review.ok = true"}}`)
+	for _, function := range []string{"mutate", "act"} {
+		s.Fails(resttest.Rejected, "is an array", resttest.FunctionCall(s.AdminToken, function, `{"review":[{"ok":true}]}`))
+		s.OK(resttest.FunctionCall(s.AdminToken, function, `{"review":{"ok":false}}`))
 	}
+	s.Fails(resttest.Rejected, "differs only in case", resttest.FunctionCall(s.AdminToken, "add", `{"Counts":1}`))
+	s.Fails(resttest.Rejected, "differs only in case", resttest.FunctionCall(s.AdminToken, "signUp", `{"username":"u","password":"a long password","Denied":true}`))
 }

@@ -139,11 +139,11 @@ func TestTransactions(t *testing.T) {
 			const fix = e => Object.defineProperty(e, 'Approved', {configurable: false}), results = []
 			for (const lock of [Object.freeze, Object.seal, Object.preventExtensions, fix]) {
 				const e = lock(await c('locks').get('a'))
-				results.push(e.approved && 'approved' in e && !Object.hasOwn(e, 'approved') && Object.hasOwn(e, 'Approved'))
+				results.push(e.Approved && !('approved' in e) && !Object.hasOwn(e, 'approved') && Object.hasOwn(e, 'Approved'))
 			}
 			return results`, `[true,true,true,true]`},
 			{`const list = [await c('locks').get('a'), await c('locks').first()]
-			return list.map(Object.seal).map(e => { e.approved = 1; return e.Approved })`, `[1,1]`},
+			return list.map(Object.seal).map(e => { e.Approved = 1; return e.Approved })`, `[1,1]`},
 			{`for (const name of ['me', 'a;ql=x', 'x*']) await c('things').upsert(name, {n: 1}); await c('things').connect('me', 'likes', c('things').ref('a;ql=x'))`, `null`},
 			{`return (await c('things').connected('me', 'likes').all()).map(e => e.name)`, `["a;ql=x"]`},
 			{js(`return [(await c('things').find~name = ${'a*'}~.all()).length, (await c('things').find~name = ${"' or n = 1"}~.all()).length]`), `[0,0]`},

@@ -96,12 +96,12 @@ func TestLargeEntitiesDoNotBreakReaders(t *testing.T) {
 	const posts = `const all = await c('posts').all(), last = all.at(-1);`
 	for _, c := range [][3]string{
 		{"read", `return (await c('posts').take(20)).some(p => p.metadata)`, `false`},
-		{"read", posts + `return [all.length, last.n, last.metadata.truncated, last.LARGE.length, 'none' in last]`, `[70,0,true,260000,false]`},
-		{"read", posts + `return [Object.freeze(last).LARGE.length, last.N, Object.isFrozen(last)]`, `[260000,0,true]`},
+		{"read", posts + `return [all.length, last.n, last.metadata.truncated, last.large.length, 'none' in last, 'LARGE' in last]`, `[70,0,true,260000,false,false]`},
+		{"read", posts + `return [Object.freeze(last).large.length, last.n, Object.isFrozen(last)]`, `[260000,0,true]`},
 		{"read", posts + `return all.every(p => Object.keys(p).includes('large'))`, `true`},
 		{"read", posts + `delete last.n; const seen = {}; for (const k in last) seen[k] = 1; return [seen.large, 'n' in seen]`, `[1,false]`},
 		{"read", posts + `return [Object.values(last).join(), JSON.stringify(all.at(-2))].map(s => s.length > 260000)`, `[true,true]`},
-		{"read", posts + `return [{...last}.n, last.Large.length, {...last}.Large.length]`, `[0,260000,260000]`},
+		{"read", posts + `return [{...last}.n, last.large.length, {...last}.large.length]`, `[0,260000,260000]`},
 		{"read", posts + `delete last.n; delete last.large; return ['n' in last, 'large' in last]`, `[false,false]`},
 		{"read", "const last = (await c('posts').find`select {text: large}`.all()).at(-1); return [last.text.length, 'n' in last]", `[260000,false]`},
 		{"read", posts + `let n = 0; for (const p of all.slice(0, 5)) n += (await c('topics').get(p.topic)).title.length; return n`, `15`},

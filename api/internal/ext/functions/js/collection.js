@@ -11,7 +11,7 @@ import {
   takesQuery,
 } from 'trellis:arguments'
 import { encode, parseJSON, send } from 'trellis:core'
-import { loadOnUse, numbered, toEntity, toLazyEntity } from 'trellis:entity'
+import { numbered, toLazyEntity, toTruncatedEntity } from 'trellis:entity'
 import { Aggregate, Ql, Query, entityBody as checkedBody, ql } from 'trellis:sdk'
 
 const systemProperties = ['uuid', 'type', 'created', 'modified', 'metadata', 'file-metadata']
@@ -68,9 +68,9 @@ export function received(entity) {
   const steps = entity?.metadata?.expand
   if (steps) for (const name of Object.keys(steps)) steps[name] = expanded(steps[name])
   const truncated = entity?.metadata?.truncated
-  if (typeof truncated !== 'number') return toEntity(entity)
+  if (typeof truncated !== 'number') return entity
   entity.metadata.truncated = true
-  return toEntity(entity, loadOnUse(truncated))
+  return toTruncatedEntity(entity, truncated)
 }
 
 // Parses the result of encodePage in reads.go.

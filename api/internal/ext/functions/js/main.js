@@ -4,22 +4,13 @@ import { declarative, definitions, encode } from 'trellis:core'
 import * as bundle from 'trellis:bundle'
 import { action, disconnect, endpoint, event, pull } from 'trellis:action'
 import before from 'trellis:before'
-import { toChange, toInput } from 'trellis:entity'
+import { toChange } from 'trellis:entity'
 import migration from 'trellis:migration'
 import mutation from 'trellis:mutation'
 import query from 'trellis:query'
 
 const after = (trigger) => mutation((ctx, change) => trigger(ctx, toChange(change)))
-const callable = (kind) => (handler) => kind((ctx, args) => handler(ctx, toInput(args)))
-const kinds = {
-  query: callable(query),
-  mutation: callable(mutation),
-  action: callable(action),
-  before,
-  after,
-  endpoint,
-  migration,
-}
+const kinds = { query, mutation, action, before, after, endpoint, migration }
 
 function manifest() {
   const list = []
