@@ -363,7 +363,7 @@ func (s *search) settings(p *collectionState) (*entity.Settings, error) {
 
 // listOverhead returns the size of the string headers in the lists of s that can be long.
 func listOverhead(s *entity.Settings) int {
-	n := len(s.Model.ReadOnly) + len(s.Model.Immutable) + len(s.Model.Hidden) + len(s.Model.Public) + len(s.Unvalidated) + len(s.Times)
+	n := len(s.Model.ReadOnly) + len(s.Model.Immutable) + len(s.Model.Hidden) + len(s.Model.Public) + len(s.Model.Writable) + len(s.Model.Choices) + len(s.Unvalidated) + len(s.Times)
 	for _, p := range append([]entity.IndexPlan{s.Plan}, s.Older...) {
 		n += len(p.Fields) + len(p.Declared) + len(p.Stamped) + len(p.Required) + 2*len(p.Words.Paths)
 	}

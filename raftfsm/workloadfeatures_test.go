@@ -176,7 +176,10 @@ func inTeam(op func(*stage) command.Op) func(*stage) command.Op {
 		profile := command.UpdateEntity{Rules: typeOf(users), Target: command.Target{ID: stageUser}, Patch: fmt.Appendf(nil, `{"email":%q}`, teamInvitation(0).Email)}
 		s.setUp(profile,
 			command.SeedRoles{Rules: command.Rules{Collection: "roles", Unique: []string{"name"}}, CollectionDefaults: entity.CollectionDefaults{Stamp: `{"stamp":1}`}},
-			command.Configure{Teams: &entity.TeamSettings{Roles: []string{entity.TeamAdmin, entity.TeamMember}}},
+			command.Configure{
+				Teams:       &entity.TeamSettings{Roles: []string{entity.TeamAdmin, entity.TeamMember}},
+				Collections: []command.CollectionChange{{Settings: command.PutSettings{Collection: groups}, Changed: command.ModelWritable}},
+			},
 			command.CreateTeam{Rules: typeOf(groups), Team: command.NewEntity{ID: stageTeam, JSON: []byte("{}")}},
 			command.SetTeamMember{Team: stageTeam, User: stageUser, Role: entity.TeamAdmin})
 		for i := range min(s.count, entity.MaxOpenInvitations) {

@@ -143,8 +143,13 @@ func isClosed(root, value any, work *workBudget) bool {
 // ModeledProperties describes the properties that the settings name.
 func ModeledProperties(s *entity.Settings) map[string]Property {
 	all := map[string]Property{}
-	for _, name := range s.Model.Public {
+	for _, name := range slices.Concat(s.Model.Public, s.Model.Choices) {
 		all[name] = Property{}
+	}
+	if s.Model.LimitsWrites() {
+		for _, name := range s.Model.Writable {
+			all[name] = Property{}
+		}
 	}
 	for _, r := range s.Model.References {
 		all[r.Property] = Property{Type: "string"}

@@ -25,6 +25,8 @@ type Model struct {
 	Immutable  []string             `json:"immutable,omitempty" nullable:"true" doc:"properties that users cannot change"`
 	Hidden     []string             `json:"hidden,omitempty" nullable:"true" doc:"properties that users cannot read"`
 	Public     *[]string            `json:"public,omitempty" nullable:"true" doc:"properties of a user that other users can read"`
+	Writable   *[]string            `json:"writable,omitempty" nullable:"true" doc:"custom properties of users or groups that users can write, or *"`
+	Choices    []string             `json:"choices,omitempty" nullable:"true" doc:"properties of users or groups that users can write, and that rules may read nevertheless"`
 	Defaults   json.RawMessage      `json:"defaults,omitempty" doc:"default values, by property"`
 	UniqueName *bool                `json:"uniqueName,omitempty" nullable:"true" doc:"whether names must be unique"`
 	Unique     []UniqueKey          `json:"unique,omitempty" nullable:"true" doc:"properties of each unique key"`
@@ -130,6 +132,10 @@ func FormatModel(collection string, m *entity.Model) Model {
 		public := append([]string{}, m.Public...)
 		f.Public = &public
 	}
+	if m.HasWritable {
+		f.Writable = new(append([]string{}, m.Writable...))
+	}
+	f.Choices = m.Choices
 	if m.Words.Limited {
 		f.Words = new(Words(m.Words))
 	}
@@ -170,6 +176,8 @@ var modelSettings = []modelSetting{
 	{"immutable", command.ModelImmutable, nameList, func(m *Model) any { return &m.Immutable }},
 	{"hidden", command.ModelHidden, nameList, func(m *Model) any { return &m.Hidden }},
 	{"public", command.ModelPublic, nameList, func(m *Model) any { return &m.Public }},
+	{"writable", command.ModelWritable, nameList, func(m *Model) any { return &m.Writable }},
+	{"choices", command.ModelChoices, nameList, func(m *Model) any { return &m.Choices }},
 	{"defaults", command.ModelDefaults, "an object", func(m *Model) any { return &m.Defaults }},
 	{"uniqueName", command.ModelUniqueName, "true or false", func(m *Model) any { return &m.UniqueName }},
 	{"unique", command.ModelKeys, "an array of arrays of property names, or of objects with properties and exact", func(m *Model) any { return &m.Unique }},
@@ -239,6 +247,11 @@ func (t *Type) ParseModel(text []byte) (m entity.Model, changed command.ModelFie
 			return m, 0, fault.New(fault.IllegalArgument, "setting entityBytes must be between 1 and %d, or null for the default", command.MaxEntity)
 		}
 	}
+	m.HasWritable = f.Writable != nil
+	if m.HasWritable {
+		m.Writable = *f.Writable
+	}
+	m.Choices = f.Choices
 	m.HasPublic = f.Public != nil
 	if m.HasPublic {
 		m.Public = *f.Public

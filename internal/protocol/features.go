@@ -73,3 +73,8 @@ const (
 	FailedStoreJobs Feature = 16 // a conversion ends the jobs on S3, instead of their own tasks
 	RebuiltSearch   Feature = 16 // a reindex adds the search indexes that only the model has
 )
+
+// Features of protocol 17, which belongs to release 0.6.
+const (
+	WritableLists Feature = 17 // users write only the listed properties of users and groups
+)

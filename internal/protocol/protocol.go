@@ -14,7 +14,7 @@ import (
 
 const (
 	// Newest is the newest version that this binary supports.
-	Newest = 16
+	Newest = 17
 	// OldestPeer is the version of the previous release. Until its cluster uses that version, a node
 	// only replays its logs and manages the membership.
 	OldestPeer = 14

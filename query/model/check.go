@@ -178,6 +178,9 @@ func CheckRule(collection string, which int, text string, lookup SettingsLookup,
 			errs = append(errs, checkUnambiguousTest(collection, s, n, positive))
 			if sub, ok := n.(*ql.Subquery); ok && !sub.IsInherited() {
 				errs = append(errs, checkSameTarget(collection, s, sub, lookup))
+				inner, err := lookup(sub.Collection)
+				errs = append(errs, err)
+				errs = append(errs, checkChosenValues(sub, cmp.Or(inner, &entity.Settings{}))...)
 				check(sub.Collection, sub.Where, positive != sub.Negated)
 			}
 			return n

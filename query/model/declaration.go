@@ -8,16 +8,20 @@ type Declaration struct {
 	paths *Paths // set only for the entity itself
 	node  *pathNode
 	array *arrayNode
+	// isOpaque is true at and below the properties whose names the server or a push service chooses.
+	isOpaque bool
 }
 
 // Root returns the declaration of the entity itself.
-func (p *Paths) Root() Declaration { return Declaration{paths: p, node: &p.root, array: &p.arrays} }
+func (p *Paths) Root() Declaration {
+	return Declaration{paths: p, node: &p.root, array: &p.arrays, isOpaque: p.hasPayloads}
+}
 
 // Member returns the declaration for a case-folded member name, and reports whether [Paths.Check]
 // or the server determines the spelling of that name.
 func (d Declaration) Member(name string) (Declaration, bool) {
-	if d.paths != nil && d.paths.isExempt(name) {
-		return Declaration{node: &pathNode{isMap: true}}, true
+	if d.isOpaque || (d.paths != nil && d.paths.isExempt(name)) {
+		return Declaration{isOpaque: true}, true
 	}
 	var member Declaration
 	if d.node != nil {
@@ -38,7 +42,7 @@ func (d Declaration) IsMap() bool { return d.paths == nil && d.node != nil && d.
 // AllowsArray reports whether the schema or the "any" of a rule expects an array.
 func (d Declaration) AllowsArray() bool {
 	inSchema := d.node != nil && (d.node.allowsArray || d.node.hasItems)
-	return inSchema || (d.array != nil && d.array.element != nil)
+	return d.isOpaque || inSchema || (d.array != nil && d.array.element != nil)
 }
 
 // RuleNeedsObject reports whether a rule compares a single value at or below a case-folded member.

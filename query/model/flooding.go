@@ -67,7 +67,7 @@ func (c *innerCollection) checkFlooding(n *ql.Subquery) error {
 // isAssigned reports whether users cannot choose the value of a property.
 func (c *innerCollection) isAssigned(property string) bool {
 	_, isStamped := jsontext.Find([]byte(c.settings.Stamp), property)
-	return isStamped || isReadOnly(&c.settings.Model, property)
+	return isStamped || isReadOnly(c.name, &c.settings.Model, property)
 }
 
 // acceptsAnyValue reports whether users can store any number of entities in which a property has a

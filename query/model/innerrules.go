@@ -1,7 +1,6 @@
 package model
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -141,8 +140,7 @@ func RequiredProperties(read *rule.Rule, dependents []entity.Dependent) (list []
 }
 
 // SubqueryWarnings returns a warning for each missing create or update rule of a data collection
-// that the rules in s read, and the [writableWarnings]. The rules need not be resolved; invalid
-// rules are skipped.
+// that the rules in s read. The rules need not be resolved; invalid rules are skipped.
 func SubqueryWarnings(collection string, s *entity.Settings, lookup SettingsLookup) (warnings []string, err error) {
 	var names []string
 	for _, d := range s.Dependents {
@@ -150,12 +148,8 @@ func SubqueryWarnings(collection string, s *entity.Settings, lookup SettingsLook
 		if err != nil {
 			return nil, err
 		}
-		if outer == nil {
-			continue
-		}
-		for _, sub := range subqueriesOn(&outer.Rules, collection) {
+		if outer != nil && len(subqueriesOn(&outer.Rules, collection)) > 0 {
 			names = append(names, collection)
-			warnings = append(warnings, writableWarnings(sub, s)...)
 		}
 	}
 	for _, row := range s.Rules {
@@ -167,19 +161,11 @@ func SubqueryWarnings(collection string, s *entity.Settings, lookup SettingsLook
 			continue
 		}
 		for _, sub := range r.Subqueries() {
-			if sub.FromParent || sub.Implied { // The parents report their own warnings.
-				continue
+			if !sub.FromParent && !sub.Implied { // The parents report their own warnings.
+				names = append(names, sub.Collection)
 			}
-			names = append(names, sub.Collection)
-			inner, err := lookup(sub.Collection)
-			if err != nil {
-				return nil, err
-			}
-			warnings = append(warnings, writableWarnings(sub.Subquery, cmp.Or(inner, &entity.Settings{}))...)
 		}
 	}
-	slices.Sort(warnings)
-	warnings = slices.Compact(warnings)
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
 		if name == users || name == groups { // They are protected by property, not by rule.
@@ -198,27 +184,6 @@ func SubqueryWarnings(collection string, s *entity.Settings, lookup SettingsLook
 	return warnings, nil
 }
 
-// writableWarnings returns a warning for each property of users or groups that a subquery reads and
-// that users can write. It skips the comparison of an account with ${user}, by which the account's
-// holder admits or blocks other users.
-func writableWarnings(n *ql.Subquery, inner *entity.Settings) (warnings []string) {
-	if n.Collection != users && n.Collection != groups {
-		return nil
-	}
-	ql.Walk(n.Where, func(test ql.Node) {
-		_, isElement := test.(*ql.Element) // Its tests are visited next.
-		variable, isVariable := test.(*ql.Caller)
-		namesCaller := isVariable && variable.Variable == ql.User && n.Collection == users
-		name := topLevel(pathOf(test))
-		if name == "" || isElement || namesCaller || !isWritable(n.Collection, inner, name) {
-			return
-		}
-		warnings = append(warnings, fmt.Sprintf("a rule reads the property %.100s of collection %s, which users can write, so they can change their own access; "+
-			"use a custom property that is readOnly there, unless this one is meant to be their choice, such as a public profile", name, n.Collection))
-	})
-	return warnings
-}
-
 // IsWritableInAccount reports whether users can choose a case-folded, top-level property of their
 // accounts, given the settings of the users collection.
 func IsWritableInAccount(s *entity.Settings, name string) bool { return isWritable(users, s, name) }
@@ -233,7 +198,7 @@ func isWritable(collection string, s *entity.Settings, name string) bool {
 	if collection == users {
 		return !slices.Contains(accountStatus, name) && !IsTrusted(&s.Model, name)
 	}
-	return !isReadOnly(&s.Model, name)
+	return !isReadOnly(collection, &s.Model, name)
 }
 
 // subqueriesOn returns the subqueries of stored rules that select from a collection.

@@ -107,6 +107,10 @@ func forbiddenProtections(s *entity.Settings) (list []string) {
 	}
 	check("readOnly", s.Model.ReadOnly...)
 	check("immutable", s.Model.Immutable...)
+	if s.Model.LimitsWrites() {
+		check("writable", s.Model.Writable...)
+	}
+	check("choices", s.Model.Choices...)
 	for _, key := range s.Model.AllKeys() {
 		// An owner application gives each new collection this key, whatever its schema.
 		if !slices.Equal(key, []string{"owner", "name"}) {

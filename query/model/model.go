@@ -49,9 +49,13 @@ type Model struct {
 	Sequences  []Sequence
 
 	protected map[string]protection // by case-folded name
-	stamped   []string
-	public    []string
-	defaults  []byte
+	// writable holds the case-folded names that users can write, unless they are protected. It is nil
+	// if users can write all names.
+	writable   map[string]bool
+	collection string // set only with writable
+	stamped    []string
+	public     []string
+	defaults   []byte
 }
 
 // Reference is an [entity.Reference] with case-folded property names.
@@ -106,6 +110,33 @@ func Compile(s *entity.Settings) *Model {
 	return m
 }
 
+// CompileFor is like [Compile], but the result also enforces the collection's allow list.
+func CompileFor(collection string, s *entity.Settings) *Model {
+	m := Compile(s)
+	if !s.Model.LimitsWrites() {
+		return m
+	}
+	m.collection = collection
+	m.writable = map[string]bool{}
+	for _, name := range slices.Concat(s.Model.Writable, s.Model.Choices, s.Model.Immutable) {
+		m.writable[casefold.String(name)] = true
+	}
+	return m
+}
+
+// isUnlisted reports whether the allow list lacks a case-folded, top-level property.
+func (m *Model) isUnlisted(name string) bool {
+	return m.writable != nil && !m.writable[name] && !isBuiltInWritable(m.collection, name)
+}
+
+// protectionOf returns the protection of a case-folded, top-level property.
+func (m *Model) protectionOf(name string) protection {
+	if m.isUnlisted(name) {
+		return max(m.protected[name], readOnly)
+	}
+	return m.protected[name]
+}
+
 // Reference returns the reference whose constraint has the given number, or nil if there is none.
 func (m *Model) Reference(number uint32) *Reference {
 	for i := range m.References {
@@ -145,7 +176,7 @@ func FoldCost(lists ...[]string) (cost work.Units) {
 
 // NamesCost returns the cost of case-folding each property name that a model lists once.
 func NamesCost(m *entity.Model) work.Units {
-	cost := FoldCost(m.ReadOnly, m.Immutable, m.Hidden, m.Public, m.Search, m.Vectors, m.Words.Paths) + FoldCost(m.AllKeys()...)
+	cost := FoldCost(m.ReadOnly, m.Immutable, m.Hidden, m.Public, m.Writable, m.Choices, m.Search, m.Vectors, m.Words.Paths) + FoldCost(m.AllKeys()...)
 	for _, r := range m.References {
 		cost += FoldCost([]string{r.Property, r.MemberOf}, r.Match)
 	}
@@ -241,6 +272,16 @@ func errProtected(name string) error {
 	return fault.Replicated(fault.Unauthorized, "property %.100q is protected and cannot be set or changed by users", name).WithProperty(name)
 }
 
+// errProtected returns the error for a user's write of a member.
+func (m *Model) errProtected(member jsontext.Member) error {
+	name := member.Name()
+	if m.protected[topLevel(member.Folded())] != unprotected {
+		return errProtected(name)
+	}
+	const format = "users cannot set or change property %.100q, because the setting writable of collection %s does not list it"
+	return fault.Replicated(fault.Unauthorized, format, name, m.collection).WithProperty(name)
+}
+
 // CheckCreate returns an Unauthorized error if a user may not create an entity with the given
 // properties. It returns the object without the read-only properties that repeat their default
 // value. Like all functions that take a meter, it returns [work.ErrExceeded] if the meter reaches
@@ -257,7 +298,7 @@ func (m *Model) CheckPatch(meter *work.Meter, stored, patch []byte, mask *Mask) 
 }
 
 // IsProtected reports whether users cannot change a top-level property. name must be case-folded.
-func (m *Model) IsProtected(name string) bool { return m.protected[name] != unprotected }
+func (m *Model) IsProtected(name string) bool { return m.protectionOf(name) != unprotected }
 
 // CheckUpgrade is like [Model.CheckPatch] for the upgrade of an anonymous user. The patch may set
 // an immutable property that has no value yet or is part of the account's state.
@@ -268,15 +309,15 @@ func (m *Model) CheckUpgrade(meter *work.Meter, stored, patch []byte) ([]byte, e
 // check verifies that each member of object that is protected at the given level or above has the
 // same value as in current, and returns object without those members.
 func (m *Model) check(meter *work.Meter, object, current []byte, level protection, mask *Mask, upgrade bool) ([]byte, error) {
-	if len(m.protected) == 0 {
+	if len(m.protected) == 0 && m.writable == nil {
 		return object, nil
 	}
 	return filter(meter, object, func(member jsontext.Member, name string) (bool, error) {
-		switch p := m.protected[topLevel(name)]; {
+		switch p := m.protectionOf(topLevel(name)); {
 		case p < level:
 			return true, nil
 		case p == hidden || mask.Hides(name):
-			return false, errProtected(member.Name())
+			return false, m.errProtected(member)
 		case level == readOnly && slices.Contains(m.stamped, name):
 			return true, nil // The stamp verifies the value.
 		}
@@ -293,7 +334,7 @@ func (m *Model) check(meter *work.Meter, object, current []byte, level protectio
 			return false, err
 		}
 		if !same {
-			return false, errProtected(member.Name())
+			return false, m.errProtected(member)
 		}
 		return false, nil
 	})

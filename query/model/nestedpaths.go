@@ -197,7 +197,7 @@ func (c *nestingCheck) checkPrefixes(in testContext, test ql.Node) {
 			"${groups} = '$registered' for a signed-in user, and a plain name for a property", path))
 		return
 	}
-	isForgeable := c.guardsWrite && !isReadOnly(&c.settings(in.collection).Model, topLevel(path))
+	isForgeable := c.guardsWrite && !isReadOnly(in.collection, &c.settings(in.collection).Model, topLevel(path))
 	if !isForgeable && !in.negated && !rule.Compile(test).UsesCaller() {
 		return
 	}

@@ -59,11 +59,12 @@ type Paths struct {
 	Conflicts []string
 	// Size is the number of steps that compiling took, apart from decoding the schema. It bounds the
 	// memory of the tree.
-	Size      int
-	Cost      work.Units // cost of compiling
-	hasTokens bool       // whether the entities are devices, whose push tokens have names with dots
-	hasTimes  bool       // whether any node is a time
-	Depth     int        // upper bound on the number of segments that Check follows in a request body
+	Size        int
+	Cost        work.Units // cost of compiling
+	hasTokens   bool       // whether the entities are devices, whose push tokens have names with dots
+	hasPayloads bool       // whether the entities are push notifications
+	hasTimes    bool       // whether any node is a time
+	Depth       int        // upper bound on the number of segments that Check follows in a request body
 }
 
 // pathNode is one segment of a path. As in queries, array elements share the node of their array.
@@ -126,6 +127,7 @@ func CompilePaths(collection string, s *entity.Settings) *Paths {
 	p := SchemaPaths(s.Schema)
 	defer func(size int) { p.Cost += work.Of(p.Size-size, priceStep) }(p.Size)
 	p.hasTokens = collection == "devices"
+	p.hasPayloads = s.Model.BuiltInName(collection) == "notifications"
 	if n := p.root.children[fileMetadata]; n != nil && (n.segment != fileMetadata || len(n.names) == 0) {
 		p.conflict("the schema must declare the metadata of a file as an object named " + excerpt(fileMetadata))
 	}
@@ -162,6 +164,10 @@ func CompilePaths(collection string, s *entity.Settings) *Paths {
 	p.addPaths("the setting immutable", m.Immutable)
 	p.addPaths("the setting hidden", m.Hidden)
 	p.addPaths("the setting public", m.Public)
+	if m.LimitsWrites() {
+		p.addPaths("the setting writable", m.Writable)
+	}
+	p.addPaths("the setting choices", m.Choices)
 	for i, row := range s.Rules {
 		p.Cost += work.Of(len(row.Text), priceRuleByte)
 		p.addPaths("the "+entity.RuleNames[i]+" rule", ql.RulePaths(row.Text))

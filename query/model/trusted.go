@@ -21,18 +21,18 @@ func isBuiltInProperty(name string) bool {
 	return name == "name" || name == "picture" || isReserved(users, "hidden", name, &entity.Model{})
 }
 
-// IsTrusted reports whether rules may use a case-folded property of the caller, given the model of
-// the users collection.
+// IsTrusted reports whether a case-folded property of an account is a custom one that users cannot
+// write, given the model of the users collection.
 func IsTrusted(m *entity.Model, name string) bool {
-	return !isBuiltInProperty(name) && isReadOnly(m, name)
+	return !isBuiltInProperty(name) && isReadOnly(users, m, name)
 }
 
-// isReadOnly reports whether a model prevents users from writing a top-level property.
-func isReadOnly(m *entity.Model, name string) bool {
-	return casefold.Contains(m.ReadOnly, name) || casefold.Contains(m.Hidden, name)
+// IsCallerProperty is like [IsTrusted], but reports whether rules may use ${user.PROPERTY}.
+func IsCallerProperty(m *entity.Model, name string) bool {
+	return IsTrusted(m, name) || (!isBuiltInProperty(name) && casefold.Contains(m.Choices, name))
 }
 
-// CheckTrusted returns an IllegalArgument error unless [IsTrusted] is true for each of the names.
+// CheckTrusted returns an IllegalArgument error unless [IsCallerProperty] is true for each name.
 func CheckTrusted(names []string, lookup SettingsLookup) error {
 	for _, name := range names {
 		s, err := lookup(users)
@@ -41,8 +41,8 @@ func CheckTrusted(names []string, lookup SettingsLookup) error {
 			return err
 		case isBuiltInProperty(name):
 			return illegal("${user.%.100s} must not be a built-in property; use ${user}, or a custom property that is readOnly or hidden in collection users", name)
-		case s == nil || !IsTrusted(&s.Model, name):
-			return illegal("${user.%.100s} must be readOnly or hidden in collection users, because users could otherwise choose their own access", name)
+		case s == nil || !IsCallerProperty(&s.Model, name):
+			return illegal("${user.%.100s} must be readOnly, hidden or missing from the setting writable of collection users, because users could otherwise choose their own access; list it in the setting choices if they should", name)
 		}
 	}
 	return nil
@@ -72,11 +72,11 @@ func LoadCallerValues(src *rule.Source, c *rule.Caller, r *rule.Rule) error {
 	values := make(map[string]entity.Value, len(c.Values)+len(missing)) // Copies of c share its map.
 	maps.Copy(values, c.Values)
 	for _, name := range missing {
-		if !src.Meter.Charge(FoldCost(s.Model.ReadOnly, s.Model.Hidden)) {
+		if !src.Meter.Charge(FoldCost(s.Model.ReadOnly, s.Model.Hidden) + allowListCost(&s.Model)) {
 			return work.ErrExceeded
 		}
 		values[name] = entity.Value{}
-		if IsTrusted(&s.Model, name) {
+		if IsCallerProperty(&s.Model, name) {
 			values[name], err = scalarOf(src.Meter, account.JSON, name)
 		}
 		if err != nil {
@@ -93,7 +93,7 @@ func DefaultCallerValues(m *entity.Model) map[string]entity.Value {
 	values := map[string]entity.Value{}
 	for member := range jsontext.Members([]byte(m.Defaults)) {
 		name := member.Folded()
-		if IsTrusted(m, name) {
+		if IsCallerProperty(m, name) {
 			values[name], _ = scalarOf(nil, jsontext.ObjectOf(member), name) // Only a meter makes it fail.
 		}
 	}

@@ -45,7 +45,7 @@ func Complete(meter *work.Meter, collection string, s *entity.Settings, app *ent
 	if err := validateThumbnails(s.Model.Thumbnails); err != nil {
 		return err
 	}
-	m := Compile(s)
+	m := CompileFor(collection, s)
 	if err := m.validateConstraints(s, app.Renames); err != nil {
 		return err
 	}
@@ -95,7 +95,7 @@ func ValidateLimits(collection string, m *entity.Model) error {
 	case len(m.Sequences) > entity.MaxSequences:
 		return invalid("collection must have at most %d sequences (got %d)", entity.MaxSequences, len(m.Sequences))
 	}
-	return nil
+	return validateAllowList(collection, m)
 }
 
 // validateSearch checks the properties that have a search index.
@@ -186,6 +186,7 @@ func validateNames(collection string, m *entity.Model) error {
 		}
 	}
 	lists := []list{{"readOnly", m.ReadOnly}, {"immutable", m.Immutable}, {"hidden", m.Hidden}, {"public", m.Public}, {"defaults", defaults}}
+	lists = append(lists, list{"writable", m.Writable}, list{"choices", m.Choices})
 	for _, key := range m.AllKeys() {
 		lists = append(lists, list{"unique", key})
 	}
@@ -226,7 +227,7 @@ func isReserved(collection, setting, name string, m *entity.Model) bool {
 		// The error for a duplicate would reveal a hidden value, and a recovery must be able to set any.
 		return collection == users && slices.Contains([]string{"hidden", "defaults", "references", "sequences", "match"}, setting)
 	case "path":
-		return collection == groups && setting != "immutable"
+		return collection == groups && !slices.Contains([]string{"immutable", "writable", "choices"}, setting)
 	case "name":
 		unique := !m.IsBuiltIn(collection) && !m.OrdinaryName
 		return setting == "sequences" || (unique && (setting == "hidden" || setting == "defaults"))
@@ -280,7 +281,7 @@ func (m *Model) validateConstraints(s *entity.Settings, renames entity.Renames) 
 		if q.Per == "" {
 			continue
 		}
-		if per := m.referenceOn(q.Per); per == nil || per.OnDelete == entity.Clear || m.protected[q.Per] == unprotected {
+		if per := m.referenceOn(q.Per); per == nil || per.OnDelete == entity.Clear || m.protectionOf(q.Per) == unprotected {
 			return invalid("per of sequence %.100q must name an immutable reference whose onDelete is not clear", q.Name)
 		}
 	}
@@ -313,7 +314,7 @@ func (m *Model) validateHiddenKey(s *entity.Settings, names []string) error {
 		_, hasDefault := jsontext.Find(m.defaults, name)
 		stamped := slices.Contains(m.stamped, name)
 		switch {
-		case m.protected[name] == unprotected && !stamped:
+		case m.protectionOf(name) == unprotected && !stamped:
 			return invalid("property %.100q must be immutable, readOnly or stamped, because it shares a unique key with a hidden property", name)
 		case m.protected[name] == hidden && (hasDefault || (stamped && TargetOf(s, name) != users)):
 			return invalid("hidden property %.100q of a unique key must not have a default value or a constant stamp, because errors would reveal its value", name)
@@ -388,7 +389,7 @@ func (m *Model) validateRuleRoles(collection string, which int, r *rule.Rule, te
 		if collection == groups && property == "uuid" {
 			continue
 		}
-		if team := m.referenceOn(property); team == nil || team.Collection != groups || m.protected[property] == unprotected {
+		if team := m.referenceOn(property); team == nil || team.Collection != groups || m.protectionOf(property) == unprotected {
 			return invalid("property %.100q is compared with team roles, so it must be an immutable or read-only reference to groups", property)
 		}
 	}

@@ -328,6 +328,9 @@ func samples() []Command {
 		Command{App: 16, Protocol: 16, Budget: DefaultBudget, Op: QueueDeliveries{
 			Rules: rules, Number: 300, ByToken: true, Items: []NewDelivery{{Device: entity.DeliveryNumber(5, 1), Notifier: 2, User: 300, Token: idOf(9)}},
 		}},
+		Command{App: 16, Protocol: 17, Budget: DefaultBudget, Op: Configure{Collections: []CollectionChange{{
+			Changed: ModelWritable | ModelChoices, Model: entity.Model{HasWritable: true, Writable: []string{"bio"}, Choices: []string{"theme"}},
+		}}}},
 	)
 }
 
@@ -369,7 +372,7 @@ func sampleConfigure() Configure {
 		NameKeys: true, AutoCreate: new(true), Teams: &entity.TeamSettings{Roles: []string{"admin", "member"}, InvitationURL: "https://example.org/join"},
 		Drop: []string{"drafts"},
 		Collections: []CollectionChange{{
-			Settings: PutSettings{Collection: "items"}, Changed: AllModelFields &^ (ModelThumbnails | ModelGuestBytes | ModelEntityBytes | ModelVectors | ModelWords | ModelGuestRead),
+			Settings: PutSettings{Collection: "items"}, Changed: AllModelFields &^ (ModelThumbnails | ModelGuestBytes | ModelEntityBytes | ModelVectors | ModelWords | laterFields),
 			Model: entity.Model{
 				ReadOnly: []string{"plan"}, Immutable: []string{"team"}, Hidden: []string{"score"}, Public: []string{"name"}, HasPublic: true,
 				Search: []string{"title"}, Defaults: `{"plan":"free"}`, OrdinaryName: true, Keys: [][]string{{"team", "name"}},

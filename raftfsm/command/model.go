@@ -87,8 +87,12 @@ const (
 	ModelVectors
 	ModelWords
 	ModelGuestRead
+	ModelWritable
+	ModelChoices
 
-	AllModelFields = ModelGuestRead<<1 - 1
+	AllModelFields = ModelChoices<<1 - 1
+	// laterFields are those that protocol 14 lacks.
+	laterFields = ModelGuestRead | ModelWritable | ModelChoices
 )
 
 // ApplyTo copies the changed fields of the model to m.
@@ -114,6 +118,8 @@ func (c *CollectionChange) ApplyTo(m *entity.Model) {
 		{ModelVectors, func() { m.Vectors, m.Dimensions = c.Model.Vectors, c.Model.Dimensions }},
 		{ModelWords, func() { m.Words = c.Model.Words }},
 		{ModelGuestRead, func() { m.GuestRead = c.Model.GuestRead }},
+		{ModelWritable, func() { m.Writable, m.HasWritable = c.Model.Writable, c.Model.HasWritable }},
+		{ModelChoices, func() { m.Choices = c.Model.Choices }},
 	} {
 		if c.Changed&f.field != 0 {
 			f.copy()
@@ -139,8 +145,12 @@ func (o Configure) minProtocol() (version protocol.Feature) {
 		if change.Model.Dimensions != nil {
 			version = max(version, protocol.VectorDimensions)
 		}
-		if change.Model.GuestRead || toggleGuestRead(change.Changed)&ModelGuestRead != 0 {
+		if change.Model.GuestRead || toggleLaterFields(change.Changed)&ModelGuestRead != 0 {
 			version = max(version, protocol.GuestRead)
+		}
+		hasList := change.Model.HasWritable || len(change.Model.Choices) > 0
+		if hasList || toggleLaterFields(change.Changed)&(ModelWritable|ModelChoices) != 0 {
+			version = max(version, protocol.WritableLists)
 		}
 	}
 	return version
@@ -179,26 +189,26 @@ func (o Configure) fields(c *codec) Op {
 // concern times.
 const timesFollow ModelFields = 1 << 31
 
-// toggleGuestRead converts a set of fields to or from its encoded form. In that form, the bit
-// [ModelGuestRead] is inverted if all other bits are set, so that [AllModelFields] has the same
+// toggleLaterFields converts a set of fields to or from its encoded form. In that form, the bits of
+// [laterFields] are inverted if all other bits are set, so that [AllModelFields] has the same
 // encoding in every protocol.
-func toggleGuestRead(fields ModelFields) ModelFields {
-	if fields|ModelGuestRead == AllModelFields {
-		return fields ^ ModelGuestRead
+func toggleLaterFields(fields ModelFields) ModelFields {
+	if fields|laterFields == AllModelFields {
+		return fields ^ laterFields
 	}
 	return fields
 }
 
 // changedFields encodes or decodes the fields of a change that follow its model.
 func (c *codec) changedFields(change *CollectionChange) {
-	bits := toggleGuestRead(change.Changed & AllModelFields)
+	bits := toggleLaterFields(change.Changed & AllModelFields)
 	if change.hasTimes() {
 		bits |= timesFollow
 	}
 	c.Uvarint32((*uint32)(&bits))
 	c.Check(bits&^timesFollow <= AllModelFields)
 	if c.Reading() {
-		change.Changed = toggleGuestRead(bits & AllModelFields)
+		change.Changed = toggleLaterFields(bits & AllModelFields)
 	}
 	if bits&timesFollow != 0 {
 		c.Bool(&change.ConvertTimes)

@@ -89,7 +89,7 @@ type Writer struct {
 func New(host Host, app entity.AppID, collection string, s *entity.Settings) *Writer {
 	return &Writer{
 		Host: host, Meter: work.NewMeter(command.DefaultBudget), Merger: &jsontext.Merger{Bounded: true},
-		App: app, Collection: collection, Settings: s, Model: model.Compile(s), Paths: model.CompilePaths(collection, s),
+		App: app, Collection: collection, Settings: s, Model: model.CompileFor(collection, s), Paths: model.CompilePaths(collection, s),
 		Protocol: protocol.Newest,
 	}
 }

@@ -39,6 +39,10 @@ export interface NewOrganization {
 export interface CollectionSettings {
   /** The properties that users cannot set, change or remove. */
   readOnly?: string[] | null
+  /** For `users` and `groups`, the custom properties that users can write, or `['*']`. */
+  writable?: string[] | null
+  /** Like `writable`, for properties that rules may read although users choose their values. */
+  choices?: string[] | null
   /** The properties that users can set only when they create an entity. */
   immutable?: string[] | null
   /** The properties that users can neither read nor write. */

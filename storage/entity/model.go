@@ -21,6 +21,13 @@ type Model struct {
 	Public    []string
 	HasPublic bool
 
+	// Writable lists the properties of users or groups that users can write, in addition to the
+	// built-in profile, Immutable and Choices. It applies only if HasWritable is set, and can consist
+	// of [AllProperties]. It and Choices need protocol 17.
+	Writable    []string
+	HasWritable bool
+	Choices     []string // properties that rules may read although users can write them
+
 	Defaults     string      // compact JSON object with the default values of new entities, or empty
 	OrdinaryName bool        // whether the "name" property may repeat within the collection
 	Keys         [][]string  // unique keys, each a list of properties
@@ -52,6 +59,17 @@ type Model struct {
 	// settings, it declares that rename.
 	Renamed bool
 }
+
+// AllProperties is the element of [Model.Writable] that lets users write any property.
+const AllProperties = "*"
+
+// LimitsWrites reports whether users can write only the properties that the model lists.
+func (m *Model) LimitsWrites() bool {
+	return m.HasWritable && !slices.Contains(m.Writable, AllProperties)
+}
+
+// HasAllowList reports whether a collection supports [Model.Writable] and [Model.Choices].
+func HasAllowList(collection string) bool { return collection == "users" || collection == "groups" }
 
 // MaxGuestRead is the maximum number of an application's collections that have [Model.GuestRead].
 const MaxGuestRead = 100
@@ -299,7 +317,7 @@ func (s *Settings) UseNameKey() {
 func (m *Model) IsZero() bool {
 	return len(m.ReadOnly)+len(m.Immutable)+len(m.Hidden)+len(m.AllKeys())+len(m.References)+len(m.Sequences)+len(m.Search)+len(m.Vectors)+len(m.Thumbnails) == 0 &&
 		!m.HasPublic && !m.OrdinaryName && m.Defaults == "" && m.GuestBytes == 0 && m.EntityBytes == 0 && !m.Renamed && !m.Words.Limited &&
-		!m.GuestRead
+		!m.GuestRead && !m.HasWritable && len(m.Choices) == 0
 }
 
 // AllKeys returns Keys followed by ExactKeys. The caller must not modify the result.
@@ -362,9 +380,17 @@ func (m *Model) Fields(c *record.Codec) {
 		c.Uvarint(&m.EntityBytes)
 		c.TextList(&m.Vectors, &m.Words.Paths)
 		hasDimensions := m.Dimensions != nil
-		c.Flags(&m.Words.Limited, &hasDimensions, &m.GuestRead)
+		hasChoices := len(m.Choices) > 0
+		c.Flags(&m.Words.Limited, &hasDimensions, &m.GuestRead, &m.HasWritable, &hasChoices)
 		if hasDimensions {
 			m.dimensionFields(c)
+		}
+		if m.HasWritable {
+			c.TextList(&m.Writable)
+		}
+		if hasChoices {
+			c.TextList(&m.Choices)
+			c.Check(len(m.Choices) > 0)
 		}
 		c.Check(m.hasTail())
 	}
@@ -384,7 +410,7 @@ func (m *Model) dimensionFields(c *record.Codec) {
 
 // hasTail reports whether the encoding has the last optional part.
 func (m *Model) hasTail() bool {
-	return m.EntityBytes > 0 || len(m.Vectors) > 0 || m.Words.Limited || m.GuestRead
+	return m.EntityBytes > 0 || len(m.Vectors) > 0 || m.Words.Limited || m.GuestRead || m.HasWritable || len(m.Choices) > 0
 }
 
 // modelFields encodes or decodes the optional model section of the settings: a flags byte (Modeled,

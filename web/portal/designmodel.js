@@ -43,6 +43,8 @@ import { coordinateNames, fileProperty, keyProperties, vectorProperty } from './
  * @property {unknown} [defaults]
  * @property {boolean} [hidden]
  * @property {boolean} [readOnly]
+ * @property {boolean} [writable]
+ * @property {boolean} [choices]
  * @property {boolean} [immutable]
  * @property {boolean} [public]
  */
@@ -52,7 +54,7 @@ export const systemProperties = ['uuid', 'type', 'created', 'modified', 'metadat
 export const currentUser = '${user}'
 
 // Settings that list property names, and settings that are keyed by them.
-const protections = ['hidden', 'readOnly', 'immutable']
+const protections = ['hidden', 'readOnly', 'immutable', 'choices', 'writable']
 const lists = [...protections, 'public']
 const maps = ['references', 'sequences', 'stamp', 'defaults']
 
@@ -68,6 +70,17 @@ export const supportsType = (collection, name = '') =>
   collection === 'users'
     ? !/^(activated|confirmed|deactivated|disabled|proven)$/i.test(name.trim())
     : supportsModel(collection)
+
+const profiles = {
+  users: ['username', 'email', 'name', 'picture'],
+  groups: ['path', 'title', 'name'],
+}
+
+/** Reports whether users can write a property only if the settings list it. */
+export const needsListing = (config, collection, settings, name = '') =>
+  Object.hasOwn(profiles, collection) &&
+  !hasName(profiles[collection], name.trim()) &&
+  (settings.writable ? !settings.writable.includes('*') : config.access === 'owner')
 
 export const isObject = (value) =>
   !!value && typeof value === 'object' && !Array.isArray(value) && !JSON.isRawJSON?.(value)
@@ -184,7 +197,7 @@ export function propertyNames(settings = {}) {
     ...(settings.schema?.required ?? []),
     ...lists.flatMap((key) => settings[key] ?? []),
   ]
-  return names.filter((name, i) => !hasName(names.slice(0, i), name))
+  return names.filter((name, i) => name !== '*' && !hasName(names.slice(0, i), name))
 }
 
 /**
@@ -204,8 +217,9 @@ export function writeProperty(settings, property) {
   const { name, schema, required } = property
   const changes = {}
   for (const key of maps) changes[key] = assign(settings[key], name, property[key])
-  for (const key of lists) changes[key] = toggle(settings[key], name, property[key])
   const before = readProperty(settings, name)
+  for (const key of lists)
+    if (before[key] !== !!property[key]) changes[key] = toggle(settings[key], name, property[key])
   if (!equal(before.schema, schema) || before.required !== !!required) {
     const next = patch(settings.schema ?? { type: 'object' }, {
       properties: assign(settings.schema?.properties, name, schema),

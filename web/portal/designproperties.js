@@ -88,7 +88,13 @@ function withClosedSchema(collection, settings, closed) {
   }
 }
 
-const protectionLabels = { hidden: 'Hidden', readOnly: 'Read-only', immutable: 'Immutable' }
+const protectionLabels = {
+  hidden: 'Hidden',
+  readOnly: 'Read-only',
+  immutable: 'Immutable',
+  choices: 'Choice',
+  writable: 'Writable',
+}
 
 function PropertyRow({ name, settings, edit, change, problem }) {
   const [blocked, setBlocked] = useState(false)

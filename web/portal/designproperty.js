@@ -9,6 +9,7 @@ import {
   equal,
   hasName,
   keysOf,
+  needsListing,
   onlyProtection,
   patch,
   propertyNames,
@@ -33,6 +34,19 @@ const protectionTitles = {
   immutable: 'Immutable: users set it only on creation',
   readOnly: 'Read-only: users cannot set it',
   hidden: 'Hidden: users cannot see or set it',
+}
+
+/** Returns the choices of the field Protection. */
+function protectionsFor(config, collection, settings, property) {
+  const titles = { ...protectionTitles }
+  if (needsListing(config, collection, settings, property.name)) {
+    titles[''] = 'Default: users cannot set it'
+    titles.writable = 'Writable: users can set and change it'
+  } else if (property.writable) titles.writable = protectionTitles['']
+  if (collection === 'users' || collection === 'groups')
+    titles.choices = 'Choice: users can change it, and rules may read it'
+  if (property.stamp) titles[''] = 'Set by the server: users cannot change it'
+  return titles
 }
 
 /**
@@ -110,7 +124,7 @@ export function PropertyForm({ collection, config, settings, initial, isSaved, c
         html`
         <${InitialValue} property=${property} type=${typed ? type : 'any'} set=${set} />
         <${Select} label="Protection" name="protection"
-          options=${property.stamp ? { ...protectionTitles, '': 'Set by the server: users cannot change it' } : protectionTitles}
+          options=${protectionsFor(config, collection, settings, property)}
           hint="Administrators can always read and change the property."
           value=${protectionOf(property)} change=${(setting) => set(onlyProtection(setting))} />`
       }

@@ -289,6 +289,8 @@ const titles = {
   hidden: 'Hidden properties',
   readOnly: 'Read-only properties',
   immutable: 'Immutable properties',
+  writable: 'Writable properties',
+  choices: 'Choices of users',
   public: 'Public profile',
   unique: 'Unique keys',
   uniqueName: 'Names are unique',

@@ -288,11 +288,22 @@ export function Field({ label, hint, children, ...input }) {
   /** @type {Ref<HTMLLabelElement>} */
   const element = useRef()
   const error = hooks.useContext(FieldError)
+  if (input.type === 'email') Object.assign(input, emailInput)
   return html`<label class="field" ref=${element}><span>${label}</span>
     ${children ?? html`<input autocomplete="off" ...${input} />`}
     ${error && element.current?.contains(error.control) && html`<small class="bad" role="alert">${error.message}</small>`}
     ${hint && html`<small>${hint}</small>`}
   </label>`
+}
+
+// A browser's own field for an address rejects accented letters, and rewrites the domain.
+const emailInput = {
+  type: 'text',
+  inputmode: 'email',
+  pattern: '\\s*\\S+@\\S+\\s*',
+  title: 'An email address',
+  autocapitalize: 'none',
+  spellcheck: false,
 }
 
 /** The field for a second factor. */

@@ -43,7 +43,7 @@ func TestCommandsAreProposedThroughThisPackage(t *testing.T) {
 	// the commands that they receive, such as schema validation and metering, and background tasks.
 	want := []string{
 		"base/cluster/cluster.go",
-		"ext/appconfig/saves.go",
+		"ext/functions/actionwrites.go",
 		"ext/functions/throttle.go",
 		"ext/transfer/fileimport.go",
 		"ext/validation/proposer.go",

@@ -140,6 +140,7 @@ var fixtureReleases = []struct {
 	{14, (*upgradeFixture).addRelease05},
 	{15, (*upgradeFixture).addProtocol15},
 	{16, (*upgradeFixture).addProtocol16},
+	{17, (*upgradeFixture).addProtocol17},
 }
 
 // createFixture writes the data that a cluster of the given protocol can store, and records the

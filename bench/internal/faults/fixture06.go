@@ -29,3 +29,11 @@ func (s *upgradeFixture) addProtocol16(ctx context.Context) error {
 		{"root", "POST", "/{org}/closed/users/tia/notifications", `{"title":"Hello","body":"Later","deliver":4102444800000}`},
 	})
 }
+
+// addProtocol17 lists the properties that users can write.
+func (s *upgradeFixture) addProtocol17(ctx context.Context) error {
+	s.reads = slices.Concat(s.reads, []fixtureRequest{{caller: "root", path: "/{org}/closed/groups/_settings"}})
+	return s.doAll(ctx, []fixtureRequest{
+		{"root", "PUT", "/{org}/closed/groups/_settings?allowDestructive=true&allowWidening=true", `{"writable":["motto"],"choices":["isListed"]}`},
+	})
+}

@@ -63,7 +63,8 @@ function Invitations() {
       <Form className="row wrap" save={({ email, role }) => app.teams.invite(team, email, role)}>
         <input
           name="email"
-          type="email"
+          inputMode="email"
+          autoCapitalize="none"
           className="grow"
           aria-label="Email"
           placeholder="colleague@example.org"

@@ -40,7 +40,14 @@ export function SignIn() {
       {notice && <p role="status">{notice}</p>}
       <Form key={mode} save={submit}>
         {mode === 'Create account' && <Field label="Name" name="name" required />}
-        <Field label="Email" name="email" type="email" autoComplete="username" required />
+        <Field
+          label="Email"
+          name="email"
+          inputMode="email"
+          autoCapitalize="none"
+          autoComplete="username"
+          required
+        />
         {mode !== 'Reset password' && (
           <Field
             label="Password"

@@ -357,7 +357,7 @@ func (c *Collection) decodedSize(encoded []byte) int {
 // Model returns the compiled data modeling settings of the collection.
 func (c *Collection) Model() *model.Model {
 	if c.model == nil {
-		c.model = model.Compile(&c.Settings)
+		c.model = model.CompileFor(c.Name, &c.Settings)
 	}
 	return c.model
 }

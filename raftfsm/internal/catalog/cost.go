@@ -61,7 +61,7 @@ func (c *Collection) cost() work.Units {
 		fields += len(c.Settings.Older[i].Fields) + len(c.Settings.Older[i].Words.Paths)
 	}
 	m := &c.Settings.Model
-	fields += len(m.ReadOnly) + len(m.Immutable) + len(m.Hidden) + len(m.Public) + 4*len(c.Settings.Plan.Constraints) + len(c.Settings.Referrers)
+	fields += len(m.ReadOnly) + len(m.Immutable) + len(m.Hidden) + len(m.Public) + len(m.Writable) + len(m.Choices) + 4*len(c.Settings.Plan.Constraints) + len(c.Settings.Referrers)
 	for _, d := range c.Settings.Dependents {
 		fields += 1 + len(d.Required) + len(d.Paths)
 	}

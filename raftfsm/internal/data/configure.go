@@ -179,7 +179,7 @@ func configureCollection(tx *Tx, change *command.CollectionChange, origin settin
 // derives the remaining settings from it. An existing constraint keeps its number.
 func completeModel(tx *Tx, c *catalog.Collection, next *entity.Settings, origin settingsOrigin) error {
 	m := &next.Model
-	names := len(m.ReadOnly) + len(m.Immutable) + len(m.Hidden) + len(m.Public) + len(m.Thumbnails) + len(m.Words.Paths)
+	names := len(m.ReadOnly) + len(m.Immutable) + len(m.Hidden) + len(m.Public) + len(m.Writable) + len(m.Choices) + len(m.Thumbnails) + len(m.Words.Paths)
 	constraints := len(m.AllKeys()) + len(m.References) + len(m.Sequences) + len(m.Search) + len(m.Vectors)
 	tx.Meter.Add(3 * model.NamesCost(m)) // Validating and compiling fold each name repeatedly.
 	if err := tx.Charge(work.Of(names+constraints*(4+constraints/4), priceDeclaration) + work.Of(len(m.Defaults), txn.PriceRuleByte)); err != nil {

@@ -126,6 +126,9 @@ func seed(tx *Tx, op *command.SeedRoles) (txn.Result, error) {
 	// Ignore item errors, which only mean that a role already exists.
 	res.Errors = nil
 	if setsDefaults {
+		if err := switchAllowLists(tx, &op.CollectionDefaults); err != nil {
+			return txn.Result{}, err
+		}
 		putDefaults(tx, &op.CollectionDefaults)
 	}
 	if c, err = tx.Finder.Open(op.Rules.Collection, op.Rules.Unique); err != nil {

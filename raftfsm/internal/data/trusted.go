@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/rule"
@@ -11,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // checkTrusted rejects saved settings that let users write a property that a rule uses as
@@ -34,7 +36,7 @@ func checkTrusted(tx *Tx, c *catalog.Collection, saved *savedRules, origin setti
 		_, s, err := tx.Finder.InnerCollection(d.Collection)
 		if s != nil {
 			tx.Meter.Add(settingsCost(&command.PutSettings{}, s))
-			err = checkCallerProperties(tx, d.Collection, &s.Rules, func(name string) bool { return !model.IsTrusted(&saved.formerModel, name) })
+			err = checkCallerProperties(tx, d.Collection, &s.Rules, func(name string) bool { return !model.IsCallerProperty(&saved.formerModel, name) })
 		}
 		if err != nil {
 			return err
@@ -54,6 +56,43 @@ func checkCallerProperties(tx *Tx, collection string, rules *entity.RowRules, is
 		}
 		return err
 	})
+}
+
+// switchAllowLists gives users and groups the default allow list of the access mode that the given
+// defaults switch to. A switch to "owner" skips a collection that has entities, because their values
+// would become trusted. A switch to "open" skips one that has its own list, or that rules read.
+func switchAllowLists(tx *Tx, defaults *entity.CollectionDefaults) error {
+	if !tx.Has(protocol.WritableLists) {
+		return nil
+	}
+	_, wasOwned, err := tables.CollectionDefaults.In(tx.App).Get(tx.Batch)
+	if err != nil {
+		return err
+	}
+	isOwned := !defaults.IsZero()
+	if isOwned == wasOwned {
+		return nil
+	}
+	for _, name := range []string{txn.Users, "groups"} {
+		c, err := tx.Finder.Open(name, nil)
+		if err != nil {
+			return err
+		}
+		next := c.Settings
+		isDefault := len(next.Model.Writable)+len(next.Dependents) == 0 && !next.HasRules()
+		if isOwned {
+			isDefault = c.Count == 0
+		}
+		if !isDefault || next.Model.HasWritable == isOwned {
+			continue
+		}
+		next.Modeled = true
+		next.Model.HasWritable = isOwned
+		if err := applySettings(tx, c, next, entity.ID{}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // priceTrusted is the cost of finding one name among the protected properties.

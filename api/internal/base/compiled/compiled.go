@@ -129,11 +129,11 @@ func Writer(b ResourceBudget, v *storage.View, app entity.AppID, collection stri
 
 // WithModel calls use with a collection's model. The function processes size bytes, and must
 // neither block nor keep the model. A model does not expand, so small ones need no slot.
-func WithModel(b ResourceBudget, s *entity.Settings, size int, use func(*model.Model) error) error {
-	for _, name := range slices.Concat(s.Model.ReadOnly, s.Model.Immutable, s.Model.Hidden) {
+func WithModel(b ResourceBudget, collection string, s *entity.Settings, size int, use func(*model.Model) error) error {
+	for _, name := range slices.Concat(s.Model.ReadOnly, s.Model.Immutable, s.Model.Hidden, s.Model.Writable, s.Model.Choices) {
 		size += len(name)
 	}
-	return b.Compute(size, func() error { return use(model.Compile(s)) })
+	return b.Compute(size, func() error { return use(model.CompileFor(collection, s)) })
 }
 
 // maxModelDots bounds the paths of a model that the state machine has yet to validate. A valid

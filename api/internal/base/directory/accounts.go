@@ -9,6 +9,7 @@ import (
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/identity"
 	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/account/stored"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -141,29 +142,65 @@ func (d *Directory) FindAccount(ctx context.Context, app entity.AppID, identifie
 }
 
 func findAccount(r storage.Reader, app entity.AppID, identifier string) (*Account, error) {
-	collection := AccountsCollection(app)
 	if id, ok := entity.ParseID(identifier); ok {
-		return accountLoader(r, app)(find(r, app, collection, id))
+		return accountLoader(r, app)(find(r, app, AccountsCollection(app), id))
 	}
-	for _, name := range Names(identifier) {
-		if a, err := accountLoader(r, app)(findBy(r, app, collection, name.Property, name.Value)); a != nil || err != nil {
-			return a, err
-		}
-	}
-	// A proven address keeps identifying its account until its successor is proven.
-	id, proven, err := stored.Addressee(r, app, identifier)
-	if err != nil {
-		return nil, err
-	}
-	if !proven {
-		return nil, nil
-	}
-	return accountLoader(r, app)(find(r, app, collection, id))
+	a, _, err := findNamed(r, app, identifier)
+	return a, err
 }
 
-// Names returns the aliases to try when looking up an account by name, in order of precedence. The
-// email address comes first, if name looks like one, followed by the username.
-func Names(name string) []command.Alias {
+// findNamed returns the account that has a username or an address in any spelling, and that
+// spelling. If there is none, it returns nil and the canonical form.
+func findNamed(r storage.Reader, app entity.AppID, name string) (*Account, string, error) {
+	collection := AccountsCollection(app)
+	for _, spelling := range identity.Spellings(name) {
+		for _, alias := range exactNames(spelling) {
+			a, err := accountLoader(r, app)(findBy(r, app, collection, alias.Property, alias.Value))
+			if err != nil {
+				return nil, "", err
+			}
+			if a != nil {
+				return a, spelling, nil
+			}
+		}
+		// A proven address keeps identifying its account until its successor is proven.
+		id, proven, err := stored.Addressee(r, app, spelling)
+		if err != nil {
+			return nil, "", err
+		}
+		if proven {
+			a, err := accountLoader(r, app)(find(r, app, collection, id))
+			return a, spelling, err
+		}
+	}
+	return nil, identity.Canonical(name), nil
+}
+
+// Respell replaces a username or address with the spelling that an account has, or else with its
+// canonical form. The state machine compares names only by case, so a handler must call Respell
+// before it stores a name or compares it with that of an account.
+func (d *Directory) Respell(ctx context.Context, app entity.AppID, name *string) error {
+	sent := *name
+	if len(identity.Spellings(sent)) == 1 {
+		return nil
+	}
+	return d.withView(ctx, app, func(v *storage.View) (err error) {
+		_, *name, err = findNamed(v, app, sent)
+		return err
+	})
+}
+
+// Names returns the aliases to try when looking up an account by name, in order of precedence.
+func Names(name string) (aliases []command.Alias) {
+	for _, spelling := range identity.Spellings(name) {
+		aliases = append(aliases, exactNames(spelling)...)
+	}
+	return aliases
+}
+
+// exactNames is like [Names] for one spelling. The email address comes first, if name looks like
+// one, followed by the username.
+func exactNames(name string) []command.Alias {
 	username := command.Alias{Property: "username", Value: name}
 	if auth.IsPlausibleEmail(name) {
 		return []command.Alias{{Property: "email", Value: name}, username}

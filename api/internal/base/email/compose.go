@@ -9,6 +9,8 @@ import (
 	"time"
 
 	gomail "github.com/wneessen/go-mail"
+
+	"github.com/trellisdb/trellis/internal/identity"
 )
 
 // author is the sender of outgoing emails.
@@ -34,7 +36,7 @@ func newAuthor(from string) (author, error) {
 // name, because net/mail leaves them unescaped in an encoded word. A relay could reject such a
 // header, and the holder of an account chooses the name.
 func headerAddress(to Recipient) *netmail.Address {
-	return &netmail.Address{Name: strings.ReplaceAll(displayName(to.Name), `\`, ""), Address: to.Address}
+	return &netmail.Address{Name: strings.ReplaceAll(displayName(to.Name), `\`, ""), Address: identity.ASCIIDomain(to.Address)}
 }
 
 // foldable returns a subject that fits in header lines of 998 bytes (RFC 5322, section 2.1.1). The

@@ -16,6 +16,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/throttle"
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/identity"
 	"github.com/trellisdb/trellis/internal/legacyhash"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -116,7 +117,7 @@ func (p *Checker) Hash(ctx context.Context, password string) ([]byte, error) {
 		return nil, err
 	}
 	defer release()
-	h, err := p.bcrypt.Generate(bcryptInput(password), p.cost)
+	h, err := p.bcrypt.Generate(bcryptInput(identity.Password(password)), p.cost)
 	if err != nil {
 		return nil, fmt.Errorf("hash password: %w", err)
 	}
@@ -140,9 +141,24 @@ func decodeUsergridHash(hash []byte) []byte {
 	return hash
 }
 
-// Is reports whether password matches hash. If hash is empty, it takes the usual time and returns
-// false. Is does not throttle, so use [Checker.Check] for input from unauthenticated clients.
+// Is reports whether any Unicode form of password matches hash. If hash is empty, it takes the usual
+// time and returns false. Is does not throttle, so use [Checker.Check] for input from
+// unauthenticated clients.
 func (p *Checker) Is(ctx context.Context, hash []byte, password string) (bool, error) {
+	for _, form := range identity.Passwords(password) {
+		matches, err := p.compare(ctx, hash, form)
+		if err != nil {
+			return false, err
+		}
+		if matches {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// compare is like [Checker.Is] for exactly the given bytes.
+func (p *Checker) compare(ctx context.Context, hash []byte, password string) (bool, error) {
 	release, err := p.slot(ctx)
 	if err != nil {
 		return false, err

@@ -54,6 +54,24 @@ func TestPasswords(t *testing.T) {
 	}
 }
 
+func TestHashOfAnotherUnicodeFormStillMatches(t *testing.T) {
+	p, err := New(singleSlotConfig(bcrypt.MinCost))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for hashed, typed := range map[string]string{"gru\u0308n": "gr\u00fcn", "gr\u00fcn": "gru\u0308n", "a\u00a0\u00e9e\u0301": "a\u00a0\u00e9e\u0301"} {
+		hash, err := bcrypt.GenerateFromPassword([]byte(hashed), bcrypt.MinCost)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for password, want := range map[string]bool{hashed: true, typed: true, "grun": false} {
+			if got, err := p.Is(t.Context(), hash, password); got != want || err != nil {
+				t.Errorf("%+q against the hash of %+q: got %t and %v", password, hashed, got, err)
+			}
+		}
+	}
+}
+
 // TestLongPasswordMatchesImportedHash uses a hash from bcryptjs, the library of Parse Server. It
 // truncates this password in the middle of a character.
 func TestLongPasswordMatchesImportedHash(t *testing.T) {

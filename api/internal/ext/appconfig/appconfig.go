@@ -47,6 +47,7 @@ type Service struct {
 	Providers providers.Settings
 	Webhooks  *webhooks.Service
 	Schemas   *validation.Validator
+	Protocol  func() uint32 // returns the protocol version of the cluster
 }
 
 // Document is the configuration of an application. It contains no secrets and no times.

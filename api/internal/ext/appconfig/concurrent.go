@@ -1,11 +1,13 @@
 package appconfig
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/internal/fault"
@@ -13,8 +15,48 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// The state machine cannot lock the [remaining] settings during a build. This file prevents a
-// deployment from overwriting those that have changed since it was planned.
+// The state machine cannot lock the [remaining] settings during a build. Each of them has a version
+// where it is stored, which every save changes. A deployment is activated only if the versions are
+// those of its plan, and then writes each setting with compare-and-swap on its version. A save
+// therefore needs no other partition, and can never be overwritten.
+
+// These constants name the steps of [Service.ApplyRemaining]. They are stored with a build.
+const (
+	recordStep    = "record"
+	providersStep = "providers"
+	webhookStep   = "webhooks." // followed by the webhook's name
+)
+
+// steps returns the names of the steps that have something to do.
+func (r *remaining) steps() (steps []string) {
+	if len(r.Record) > 0 {
+		steps = append(steps, recordStep)
+	}
+	if r.Providers != nil {
+		steps = append(steps, providersStep)
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.Webhooks)) {
+		steps = append(steps, webhookStep+name)
+	}
+	return steps
+}
+
+// version returns the version of the settings that a step writes.
+func (st *state) version(step string) string {
+	switch step {
+	case recordStep:
+		return strconv.FormatUint(uint64(st.app.Record.Rev), 10)
+	case providersStep:
+		return entity.HashID(st.sealedProviders).String()
+	}
+	if w := st.hooks[strings.TrimPrefix(step, webhookStep)]; w != nil {
+		return w.Version
+	}
+	return ""
+}
+
+// savedSettings describes the settings that a step writes, unless its name does.
+var savedSettings = map[string]string{recordStep: "a setting of auth, branding or rateLimits", providersStep: "a provider"}
 
 // transition is the planned change of one of the remaining settings.
 type transition struct {
@@ -90,10 +132,11 @@ func (s *Service) CheckRemaining(ctx context.Context, app entity.AppID, text []b
 	if err := s.checkLockdown(ctx, app, r.Lockdown); err != nil {
 		return err
 	}
-	return s.checkTransitions(ctx, app, r)
+	return s.checkUnsaved(ctx, app, r, r.steps()...)
 }
 
-func (s *Service) checkTransitions(ctx context.Context, number entity.AppID, r *remaining) error {
+// checkUnsaved compares the versions for the given steps, and all planned values, with the plan.
+func (s *Service) checkUnsaved(ctx context.Context, number entity.AppID, r *remaining, steps ...string) error {
 	app, err := s.Directory.ApplicationByNumber(ctx, number)
 	if err != nil {
 		return err
@@ -109,11 +152,16 @@ func (s *Service) checkTransitions(ctx context.Context, number entity.AppID, r *
 			return fault.New(fault.PreconditionFailed, "%.300s was changed during the deployment; review the change and deploy again", path)
 		}
 	}
+	for _, step := range steps {
+		if planned, isKnown := r.Versions[step]; isKnown && st.version(step) != planned {
+			return fault.New(fault.PreconditionFailed, "%.300s was changed during the deployment; review the change and deploy again", cmp.Or(savedSettings[step], step))
+		}
+	}
 	return nil
 }
 
 // stepProposer returns the function that proposes the command for one step of
-// [Service.ApplyRemaining] in the application in. The function calls [Service.checkTransitions]
+// [Service.ApplyRemaining] in the application in. The function calls [Service.checkUnsaved]
 // first, so a command with compare-and-swap cannot overwrite a concurrent change. It skips a step
 // that has succeeded before, because an administrator may since have restored the former value.
 func (s *Service) stepProposer(ctx context.Context, app entity.AppID, r *remaining, in entity.AppID, step string) func(command.Op) error {
@@ -136,7 +184,7 @@ func (s *Service) stepProposer(ctx context.Context, app entity.AppID, r *remaini
 				return nil
 			}
 		}
-		if err := s.checkTransitions(ctx, app, r); err != nil {
+		if err := s.checkUnsaved(ctx, app, r, step); err != nil {
 			return err
 		}
 		_, err := cluster.Run(ctx, s.Cluster, command.Unrestricted(), cmd)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/model"
@@ -131,6 +132,10 @@ func (d *differ) weakensCollection(path []string, from, to json.RawMessage) bool
 		return from != nil
 	case "readOnly", "immutable", "hidden", "unique":
 		return lacksAny(to, from)
+	case "writable", "choices":
+		change := d.target.changes[path[1]]
+		stored := d.state.settings[path[1]]
+		return change != nil && len(model.NewlyProtected(path[1], new(schema.Changed(stored, change).Model), &stored.Model)) > 0
 	case "public":
 		if from == nil {
 			from = []byte(`["name"]`)

@@ -409,6 +409,7 @@ func (t *target) parseCollection(st *state, name string, text json.RawMessage, f
 		staysOrdinary := st.settings[typ.Collection].Model.OrdinaryName && st.counts[typ.Collection] > 0
 		change.Model.OrdinaryName = change.Model.OrdinaryName || isOwned || staysOrdinary
 	}
+	t.completeAllowList(st, typ.Collection, &change.Model)
 	t.warn(typ.Collection, warnings)
 	t.warn(typ.Collection, schema.VectorWarnings(&change.Model))
 	t.changes[typ.Collection] = change

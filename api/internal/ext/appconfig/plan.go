@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
@@ -138,7 +139,8 @@ func (s *Service) CompareSettings(req *wire.Request, app entity.AppID, owned boo
 		if err = cmp.Or(fromErr, err); err != nil {
 			return err
 		}
-		d := differ{state: &state{counts: map[string]uint64{name: col.Count}}, target: &target{changes: map[string]*command.CollectionChange{name: change}}}
+		st := &state{counts: map[string]uint64{name: col.Count}, settings: map[string]entity.Settings{name: stored}}
+		d := differ{state: st, target: &target{changes: map[string]*command.CollectionChange{name: change}}}
 		d.compare([]string{"collections", name}, mustMarshal(from), mustMarshal(to))
 		changes = d.changes
 		return nil
@@ -171,6 +173,10 @@ func (t *target) keepUnmanaged(st *state, prune bool) []string {
 	unmanaged, pruned := []string{}, func(string) bool { return prune }
 	keep(&t.Auth.Providers, st.Auth.Providers, "auth.providers", &unmanaged, pruned)
 	keep(&t.Collections, st.Collections, "collections", &unmanaged, func(name string) bool { return prune && !t.renames.IsBuiltIn(name) && !t.targets(name) })
+	unmanaged = slices.DeleteFunc(unmanaged, func(path string) bool {
+		name, isCollection := strings.CutPrefix(path, "collections.")
+		return isCollection && st.Collections[name].hasOnlyDefaults()
+	})
 	keep(&t.Roles, st.Roles, "roles", &unmanaged, pruned)
 	keep(&t.Webhooks, st.Webhooks, "webhooks", &unmanaged, pruned)
 	return unmanaged
@@ -311,6 +317,8 @@ type remaining struct {
 	ID          string                `json:"id,omitempty"` // unique for each plan
 	Transitions map[string]transition `json:"transitions,omitempty"`
 	Lockdown    *lockdown             `json:"lockdown,omitempty"`
+	// Versions holds the [state.version] from which each step starts. A build of release 0.5 lacks it.
+	Versions map[string]string `json:"versions,omitempty"`
 }
 
 func decodeRemaining(text []byte) (*remaining, error) {
@@ -342,6 +350,10 @@ func (t *target) remaining(st *state) []byte {
 	}
 	r.ID = entity.NewID().String()
 	r.Transitions = transitions(&st.Document, &t.Document)
+	r.Versions = map[string]string{}
+	for _, step := range r.steps() {
+		r.Versions[step] = st.version(step)
+	}
 	return mustMarshal(r)
 }
 
@@ -361,7 +373,7 @@ func (s *Service) ApplyRemaining(ctx context.Context, app *directory.Application
 		}
 	}
 	if r.Providers != nil {
-		propose := s.stepProposer(ctx, app.Number, r, entity.Management, "providers")
+		propose := s.stepProposer(ctx, app.Number, r, entity.Management, providersStep)
 		if err := providers.ChangeProviders(ctx, s.Accounts, app.ID, propose, r.editProviders); err != nil {
 			return err
 		}
@@ -372,7 +384,7 @@ func (s *Service) ApplyRemaining(ctx context.Context, app *directory.Application
 // applyRecord patches the application's record with compare-and-swap.
 func (s *Service) applyRecord(ctx context.Context, number entity.AppID, r *remaining) error {
 	const maxAttempts = 10
-	propose := s.stepProposer(ctx, number, r, entity.Management, "record")
+	propose := s.stepProposer(ctx, number, r, entity.Management, recordStep)
 	for attempt := 1; ; attempt++ {
 		app, err := s.Directory.ApplicationByNumber(ctx, number)
 		if err != nil {
@@ -446,7 +458,7 @@ func rate(perSecond int) any {
 func (s *Service) applyWebhooks(ctx context.Context, app *directory.Application, r *remaining) error {
 	st, changes := &state{app: app}, r.Webhooks
 	proposer := func(name string) func(command.Op) error {
-		return s.stepProposer(ctx, app.Number, r, app.Number, "webhooks."+name)
+		return s.stepProposer(ctx, app.Number, r, app.Number, webhookStep+name)
 	}
 	if err := s.readWebhooks(ctx, st); err != nil {
 		return err

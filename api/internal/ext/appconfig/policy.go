@@ -36,7 +36,10 @@ type permissions struct {
 	renames     entity.Renames
 }
 
-var usersCollection = schema.User.Type().Collection
+var (
+	usersCollection  = schema.User.Type().Collection
+	groupsCollection = schema.Group.Type().Collection
+)
 
 // loadPolicies sets r.active and r.next.
 func (r *reporter) loadPolicies() error {

@@ -11,7 +11,7 @@ import (
 )
 
 // propertyLists names the settings of a collection that limit the access to properties.
-var propertyLists = []string{"readOnly", "immutable", "hidden", "public"}
+var propertyLists = []string{"readOnly", "immutable", "hidden", "public", "writable", "choices"}
 
 // isProtection reports whether a destructive change of the setting at a path widens access. The
 // access report cannot replace this test, because it covers neither properties nor create.
@@ -78,7 +78,7 @@ func FollowRenames(changes []Change, declared map[string]DeclaredMigrations) {
 		for j, name := range from {
 			from[j] = migrations.FinalName(name)
 		}
-		if setting == "public" { // This list names the exposed properties.
+		if slices.Contains([]string{"public", "writable", "choices"}, setting) { // These name exposed properties.
 			from, to = to, from
 		}
 		c.Widening = slices.ContainsFunc(from, func(name string) bool { return !casefold.Contains(to, name) })

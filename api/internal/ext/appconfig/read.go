@@ -59,6 +59,9 @@ type state struct {
 	bytes      int
 	maxBytes   int // limit on bytes
 
+	sealedProviders []byte // stored form of providers, which every save changes
+	protocol        uint32
+
 	openByDefault bool // see [directory.Directory.IsOpenByDefault]
 }
 
@@ -90,7 +93,7 @@ func (s *Service) read(req *wire.Request, app *directory.Application, submitted 
 	st := &state{
 		Document: Document{Version: version, Access: accessOpen, Roles: map[string][]string{}, Collections: map[string]*Collection{}},
 		req:      req, app: app, settings: map[string]entity.Settings{}, counts: map[string]uint64{}, roleIDs: map[string]entity.ID{}, groupPaths: map[entity.ID]string{},
-		maxBytes: maxMemory/memoryFactor - submittedWeight*submitted,
+		maxBytes: maxMemory/memoryFactor - submittedWeight*submitted, protocol: s.Protocol(),
 	}
 	err := cluster.Read(ctx, s.Cluster, app.Number, st.readPartition)
 	if err == nil {
@@ -290,7 +293,8 @@ func (s *Service) readAuth(ctx context.Context, st *state) (err error) {
 			return fault.Wrap(err, fault.Corrupt, "decode redirect URIs of application %s", st.app.ID)
 		}
 	}
-	if st.providers, _, err = providers.ProviderSettings(ctx, s.Accounts, st.app.ID); err != nil {
+	st.providers, st.sealedProviders, err = providers.ProviderSettings(ctx, s.Accounts, st.app.ID)
+	if err != nil {
 		return err
 	}
 	for name, text := range st.providers {
@@ -393,6 +397,10 @@ func canonicalPermissions(list []string) (canonical []string, err error) {
 
 // removeDefaults removes the settings that a document can omit.
 func (st *state) removeDefaults() {
+	if st.Access == accessOwner {
+		st.formatAllowList(usersCollection)
+		st.formatAllowList(groupsCollection)
+	}
 	if *st.AutoCreate && len(st.Collections) == 0 {
 		st.AutoCreate = nil
 	}

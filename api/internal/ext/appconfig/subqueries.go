@@ -26,6 +26,12 @@ func (t *target) nextSettings(st *state) map[string]*entity.Settings {
 		}
 		s.Dependents, next[name] = nil, &s // Each dependent reports its own warnings.
 	}
+	for _, name := range []string{usersCollection, groupsCollection} {
+		if t.changes[name] == nil && t.limitsByDefault(st, name) {
+			next[name] = cmp.Or(next[name], new(entity.DefaultSettings()))
+			next[name].Model.HasWritable = true
+		}
+	}
 	return next
 }
 

@@ -3,7 +3,6 @@ package appconfig
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -11,56 +10,81 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/casefold"
-	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/query/model"
-	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// The server does not record who has written a value. A change therefore needs confirmation if it
-// protects a property of users, or lets ${user.PROPERTY} trust it, while accounts have a value.
+// Rules and functions trust the properties of users and groups that users cannot write. The server
+// does not record who has written a value, so protecting a property needs confirmation.
 
-// maxUserBytes limits the total size of the accounts that are searched for such values.
-const maxUserBytes = 4 << 20
-
-// trustChange is a property of users that becomes protected or trusted.
-type trustChange struct {
-	path   string // path of the setting that has this effect
-	effect string // "protected" or "trusted by a rule"
+// TrustReview lists the effects of updates on the properties that users can write.
+type TrustReview struct {
+	Changes []Change // one destructive change for each collection whose stored values become trusted
+	Empty   []string // collections that would have such a change if they had entities
 }
 
-// MarkTrustedValues returns changes with a destructive change for each property of users that the
-// updates protect or trust for the first time, unless no account has a value.
-func (s *Service) MarkTrustedValues(req *wire.Request, app entity.AppID, updates []command.CollectionChange, changes []Change) ([]Change, error) {
-	err := cluster.Read(req.Context(), s.Cluster, app, func(v *storage.View) error {
-		found, err := findTrustChanges(v.Transient(), app, updates)
-		if err != nil {
-			return err
+// ReviewTrust returns the effects of updates of the stored settings.
+func (s *Service) ReviewTrust(req *wire.Request, app entity.AppID, updates []command.CollectionChange) (review TrustReview, err error) {
+	for i := range updates {
+		name := updates[i].Settings.Collection
+		if !entity.HasAllowList(name) {
+			continue
 		}
-		if len(found) == 0 {
-			return nil
-		}
-		stored, complete, err := findUserValues(req, v, app, found)
-		if err != nil {
-			return err
-		}
-		for _, property := range slices.Sorted(maps.Keys(found)) {
-			evidence := "accounts have values"
-			if !stored[property] && complete {
-				continue
+		err := cluster.Read(req.Context(), s.Cluster, app, func(v *storage.View) error {
+			stored, _, err := storage.SettingsByName(v.Transient(), app, name)
+			if err != nil {
+				return err
 			}
-			if !stored[property] {
-				evidence = "accounts, which are too many to check, may have values"
-			}
-			reason := fmt.Sprintf("property %.100s of users becomes %s, but %s that their users may have chosen; review those values, or use a new property",
-				property, found[property].effect, evidence)
-			changes = markDestructive(changes, found[property].path, reason)
+			col, _, err := storage.ReadCollection(v, app, name)
+			review.add(name, col.Count, &stored.Model, new(schema.Changed(stored, &updates[i]).Model))
+			return err
+		})
+		if err != nil {
+			return review, err
 		}
-		return nil
-	})
-	return changes, err
+	}
+	return review, nil
+}
+
+func (r *TrustReview) add(collection string, count uint64, stored, next *entity.Model) {
+	if model.ValidateLimits(collection, next) != nil { // The state machine rejects the update.
+		return
+	}
+	names := model.NewlyProtected(collection, stored, next)
+	if len(names) == 0 {
+		return
+	}
+	if count == 0 {
+		r.Empty = append(r.Empty, collection)
+		return
+	}
+	setting, properties := "writable", strings.Join(names, ", ")
+	switch {
+	case names[0] == entity.AllProperties:
+		properties = "every property that it does not list"
+	case casefold.Contains(next.Hidden, names[0]):
+		setting = "hidden"
+	case casefold.Contains(next.ReadOnly, names[0]):
+		setting = "readOnly"
+	case casefold.Contains(stored.Choices, names[0]):
+		setting = "choices"
+	case casefold.Contains(stored.Immutable, names[0]):
+		setting = "immutable"
+	}
+	reason := fmt.Sprintf("collection %s starts to protect %.500s, so rules and functions can trust values that users may have chosen; "+
+		"review the stored entities (%d), or use a new property", collection, properties, count)
+	r.Changes = append(r.Changes, Change{Path: "collections." + collection + "." + setting, Reason: reason})
+}
+
+// Mark returns changes with those of the review.
+func (r *TrustReview) Mark(changes []Change) []Change {
+	for _, c := range r.Changes {
+		changes = markDestructive(changes, c.Path, c.Reason)
+	}
+	return changes
 }
 
 // markDestructive marks the change that contains a path, which it adds if necessary. A change keeps
@@ -81,104 +105,48 @@ func markDestructive(changes []Change, path, reason string) []Change {
 	return changes
 }
 
-// findTrustChanges returns the properties that updates protect or trust for the first time, by
-// their case-folded names.
-func findTrustChanges(v *storage.View, app entity.AppID, updates []command.CollectionChange) (map[string]trustChange, error) {
-	users, _, err := storage.SettingsByName(v, app, usersCollection)
-	if err != nil {
-		return nil, err
+// limitsByDefault reports whether a collection gets an empty allow list if the document has none.
+// A collection that lets users write all properties continues to do so, unless it is empty when the
+// application switches to the access mode "owner". The state machine treats that switch alike.
+func (t *target) limitsByDefault(st *state, collection string) bool {
+	if t.Access != accessOwner || !entity.HasAllowList(collection) {
+		return false
 	}
-	found := map[string]trustChange{}
-	for i := range updates {
-		op := &updates[i].Settings
-		if op.Rules == nil {
-			continue
-		}
-		for _, p := range model.CallerPaths(op.Collection, &entity.Settings{Rules: *op.Rules}) {
-			found[p.Path] = trustChange{"collections." + op.Collection + ".rules." + entity.RuleNames[p.Rule], "trusted by a rule"}
-		}
-	}
-	if err := removeTrusted(v, app, &users, found); err != nil {
-		return nil, err
-	}
-	at := slices.IndexFunc(updates, func(c command.CollectionChange) bool { return c.Settings.Collection == usersCollection })
-	if at < 0 {
-		return found, nil
-	}
-	next := schema.Changed(users, &updates[at]).Model
-	if model.ValidateLimits(usersCollection, &next) != nil {
-		return found, nil //nolint:nilerr // The state machine rejects the update.
-	}
-	for _, name := range slices.Concat(next.ReadOnly, next.Hidden) {
-		name = casefold.String(name)
-		if model.IsTrusted(&users.Model, name) || !model.IsTrusted(&next, name) {
-			continue
-		}
-		setting := "readOnly"
-		if casefold.Contains(next.Hidden, name) {
-			setting = "hidden"
-		}
-		found[name] = trustChange{"collections." + usersCollection + "." + setting, "protected"}
-	}
-	return found, nil
+	startsList := st.Access != accessOwner && st.counts[collection] == 0 && protocol.WritableLists.In(st.protocol)
+	return startsList || st.settings[collection].Model.HasWritable
 }
 
-// removeTrusted removes the properties that the stored rules already trust from found.
-func removeTrusted(v *storage.View, app entity.AppID, users *entity.Settings, found map[string]trustChange) error {
-	for _, d := range users.Dependents {
-		if len(found) == 0 {
-			break
-		}
-		s, err := rule.ViewSource(v, app).Settings(d.Collection)
-		if err != nil {
-			return err
-		}
-		if s == nil {
-			continue
-		}
-		for _, p := range model.CallerPaths(d.Collection, s) {
-			if model.IsTrusted(&users.Model, p.Path) {
-				delete(found, p.Path)
-			}
-		}
+// completeAllowList gives the model of a collection in the document its default allow list.
+func (t *target) completeAllowList(st *state, collection string, m *entity.Model) {
+	if !m.HasWritable {
+		m.HasWritable = t.limitsByDefault(st, collection)
+		return
 	}
-	return nil
+	// [state.formatAllowList] shows a missing list in this form.
+	if slices.Equal(m.Writable, []string{entity.AllProperties}) && entity.HasAllowList(collection) {
+		m.HasWritable = t.limitsByDefault(st, collection) || st.settings[collection].Model.HasWritable
+	}
+	if !m.HasWritable {
+		m.Writable = nil
+	}
 }
 
-// findUserValues returns the wanted properties that an account has. complete is false if it has not
-// read all accounts.
-func findUserValues(req *wire.Request, v *storage.View, app entity.AppID, wanted map[string]trustChange) (stored map[string]bool, complete bool, err error) {
-	users, exists, err := storage.ReadCollectionID(v, app, usersCollection)
-	if err != nil {
-		return nil, false, err
+// hasOnlyDefaults reports whether a built-in collection has the settings of a new application with
+// the access mode "owner".
+func (c *Collection) hasOnlyDefaults() bool {
+	return equal(c, &Collection{Model: schema.Model{Writable: &[]string{}}})
+}
+
+// formatAllowList omits the default list of a collection from the document, and shows a missing one.
+func (st *state) formatAllowList(collection string) {
+	c := cmp.Or(st.Collections[collection], &Collection{})
+	switch {
+	case c.hasOnlyDefaults():
+		delete(st.Collections, collection)
+	case c.Writable == nil:
+		c.Writable = &[]string{entity.AllProperties}
+		st.Collections[collection] = c
+	case len(*c.Writable) == 0:
+		c.Writable = nil
 	}
-	if !exists {
-		return nil, true, nil
-	}
-	it, err := storage.ScanEntities(v.Streaming(), app, users, 0, 0)
-	if err != nil {
-		return nil, false, err
-	}
-	defer func() { err = cmp.Or(err, it.Close()) }()
-	stored = map[string]bool{}
-	size := 0
-	err = req.Compute(maxUserBytes, func() error {
-		for more := it.First(); more; more = it.Next() {
-			size += len(it.Value())
-			if size > maxUserBytes || it.Err() != nil {
-				break
-			}
-			user, err := entity.DecodeRecord(it.Value())
-			if err != nil {
-				return err
-			}
-			for m := range jsontext.Members(user.JSON) {
-				if _, ok := wanted[m.Folded()]; ok && !jsontext.IsEmpty(m.Value) {
-					stored[m.Folded()] = true
-				}
-			}
-		}
-		return it.Err()
-	})
-	return stored, size <= maxUserBytes, err
 }

@@ -375,10 +375,9 @@ func (b *builder) readStep(ctx context.Context, memory *fairshare.Reservation, c
 		if err != nil {
 			return err
 		}
-		size, largest := 0, 0
+		size := 0
 		for i := range stored {
 			size += len(stored[i].JSON)
-			largest = max(largest, len(stored[i].JSON))
 		}
 		memory.Shrink(size)
 		check, err = newSchemaCheck(compiled.InSlot(reserve), v, b.task.App, cp)
@@ -389,13 +388,7 @@ func (b *builder) readStep(ctx context.Context, memory *fairshare.Reservation, c
 			return nil
 		}
 		check.guards, err = readGuards(v, b.task.App, cp.Collection, &check.active, &check.next, b.rules)
-		if err != nil {
-			return err
-		}
-		if check.guards.isEmpty() {
-			return nil
-		}
-		return reserve(int64(comparisonBytes * largest))
+		return err
 	})
 	return stored, check, err
 }
@@ -459,23 +452,16 @@ func (b *builder) process(ctx context.Context, cp *entity.Copy, check *schemaChe
 		n = len(stored)
 	}
 	results := slices.Clone(stored[:n])
-	var trusted pathSet
 	if cp.Migrates {
 		chain, err := b.migrator.DeclaredChain(cp.Collection)
 		if err != nil {
 			return nil, err
 		}
-		check.guards.findUnrelated(chain)
-		trusted = check.guards.newlyTrusted(chain)
-		n, err := b.migrator.Migrate(ctx, cp.Collection, trusted, results, 2*stepBytes)
+		n, err := b.migrator.Migrate(ctx, cp.Collection, check.guards.newlyTrusted(chain), results, 2*stepBytes)
 		if err != nil {
 			return nil, err
 		}
 		results = results[:n]
-	}
-	weakened, err := b.compare(ctx, cp, check.guards, trusted, stored, results)
-	if err != nil {
-		return nil, err
 	}
 	session := b.service.Schemas.Start(ctx)
 	defer session.Close()
@@ -484,10 +470,6 @@ func (b *builder) process(ctx context.Context, cp *entity.Copy, check *schemaChe
 		item, text := &items[i], results[i].JSON
 		item.Seq = stored[i].Seq
 		item.Rev = stored[i].Rev
-		if weakened[i] != "" {
-			item.Violation = fault.Ellipsize(weakened[i], entity.MaxViolationText)
-			continue
-		}
 		if !bytes.Equal(text, stored[i].JSON) {
 			item.JSON = text
 		} else if !cp.Validates {
@@ -510,24 +492,6 @@ func (b *builder) process(ctx context.Context, cp *entity.Copy, check *schemaChe
 		}
 	}
 	return items, b.convertTimes(session, check, items, stored)
-}
-
-// compare returns the result of [guards.check] for each of the results. gs is nil unless cp
-// migrates.
-func (b *builder) compare(ctx context.Context, cp *entity.Copy, gs *guards, trusted pathSet, stored, results []entity.Entity) (reasons []string, err error) {
-	reasons = make([]string, len(results))
-	if !cp.Migrates {
-		return reasons, nil
-	}
-	for i := range results {
-		reasons[i], err = gs.check(stored[i].JSON, results[i].JSON, func(properties []byte) ([]byte, error) {
-			return b.migrator.Try(ctx, cp.Collection, trusted, stored[i], properties)
-		})
-		if err != nil {
-			return nil, err
-		}
-	}
-	return reasons, nil
 }
 
 // schemaCheck holds the settings against which a collection's entities are validated.

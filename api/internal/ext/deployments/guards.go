@@ -35,8 +35,10 @@ func (s *pathSet) add(path string) {
 	}
 }
 
-// contains reports whether a leaf is at or below one of the paths.
-func (s pathSet) contains(l *leaf) bool { return slices.ContainsFunc(s, l.isBelow) }
+// contains reports whether a case-folded path is at or below one of the paths.
+func (s pathSet) contains(path string) bool {
+	return slices.ContainsFunc(s, func(parent string) bool { return strings.HasPrefix(path+".", parent+".") })
+}
 
 // without returns the paths of s that other lacks.
 func (s pathSet) without(other pathSet) pathSet {
@@ -50,9 +52,6 @@ type guard struct {
 	hides        bool    // whether the guard is the setting hidden
 	isRule       bool
 	isEdited     bool // whether the deployment changes the text of the rule
-	// unrelated has the paths that a rule starts to read although they replace none of its former
-	// paths; see [guards.findUnrelated].
-	unrelated pathSet
 }
 
 // added returns the paths that the deployment adds to g.
@@ -67,9 +66,6 @@ type guards struct {
 	// serverOwned has the properties whose values users cannot choose, whichever setting names them.
 	serverOwned guard
 }
-
-// isEmpty reports whether there is nothing to preserve.
-func (gs *guards) isEmpty() bool { return len(gs.list) == 0 }
 
 // newlyTrusted returns the top-level properties that users can write before the deployment, and
 // whose stored values a rule, a protection or a constraint must not come to trust. It includes the
@@ -92,31 +88,6 @@ func (gs *guards) newlyTrusted(chain *functions.DeclaredChain) pathSet {
 		}
 	}
 	return names
-}
-
-// findUnrelated sets the field unrelated of each rule whose dropped paths the chain renames to
-// paths that the rule reads instead. If a dropped path has no such successor, any added path can be
-// its replacement.
-func (gs *guards) findUnrelated(chain *functions.DeclaredChain) {
-	for _, g := range gs.list {
-		if g.isRule {
-			g.unrelated = g.addedWithoutRename(chain)
-		}
-	}
-}
-
-func (g *guard) addedWithoutRename(chain *functions.DeclaredChain) pathSet {
-	added := g.added()
-	var newNames []string
-	for _, path := range g.active.without(g.next) {
-		name := topLevelName(path)
-		newName := chain.FinalName(name)
-		if !slices.Contains(added, newName+path[len(name):]) {
-			return nil
-		}
-		newNames = append(newNames, newName)
-	}
-	return slices.DeleteFunc(added, func(path string) bool { return slices.Contains(newNames, topLevelName(path)) })
 }
 
 // isActive reports whether a guard names a top-level property before the deployment.
@@ -157,7 +128,7 @@ func settingGuards(active, next *entity.Settings) *guards {
 	serverOwned := func(paths map[string][]string) pathSet {
 		return newPathSet(slices.Concat(paths["hidden"], paths["readOnly"], paths["stamp"])...)
 	}
-	gs := &guards{serverOwned: guard{name: "the setting hidden, readOnly or stamp", active: serverOwned(before), next: serverOwned(after)}}
+	gs := &guards{serverOwned: guard{active: serverOwned(before), next: serverOwned(after)}}
 	for _, setting := range slices.Sorted(maps.Keys(after)) {
 		g := &guard{name: "the setting " + setting, active: newPathSet(before[setting]...), next: newPathSet(after[setting]...), hides: setting == "hidden"}
 		if len(g.active)+len(g.next) > 0 {

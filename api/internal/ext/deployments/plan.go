@@ -41,6 +41,7 @@ type plan struct {
 
 	allowWidening bool
 	unverified    []string // see [appconfig.AccessReport.Unverified]
+	trust         appconfig.TrustReview
 
 	op            command.SubmitDeployment
 	result        deploymentResult
@@ -154,7 +155,11 @@ func (p *plan) reviewAccess(change *appconfig.AccessChange) error {
 	}
 	p.result.Warnings = append(p.result.Warnings, report.Warnings...)
 	p.result.Changes = report.MarkClosed(p.result.Changes)
-	p.result.Changes, err = p.service.Config.MarkTrustedValues(p.req, p.app, change.Collections, p.result.Changes)
+	p.trust, err = p.service.Config.ReviewTrust(p.req, p.app, change.Collections)
+	p.result.Changes = p.trust.Mark(p.result.Changes)
+	if !p.op.AllowDestructive {
+		p.op.Empty = slices.Concat(p.op.Empty, p.trust.Empty)
+	}
 	return err
 }
 

@@ -1,22 +1,21 @@
 package deployments
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/ext/appconfig"
 	"github.com/trellisdb/trellis/api/internal/ext/functions"
 	"github.com/trellisdb/trellis/internal/fault"
-	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// checkRenames rejects a declarative rename that moves a property away from its guard. Unlike the
-// build, it does not depend on an entity that has the property. It examines only the paths of the
-// active guards, because a new application also runs renames whose old names have since been
-// reused. It also sets p.declared.
+// checkRenames rejects a declarative rename that moves a property away from its guard. It examines
+// only the paths of the active guards, because a new application also runs renames whose old names
+// have since been reused. It also sets p.declared.
 func (p *plan) checkRenames(c *route.Call, migrations []entity.Function) error {
 	p.declared = map[string]appconfig.DeclaredMigrations{}
 	for _, collection := range slices.Compact(slices.Sorted(slices.Values(p.op.Migrated))) {
@@ -36,9 +35,9 @@ func (p *plan) checkRenames(c *route.Call, migrations []entity.Function) error {
 			return err
 		}
 		var reason string
-		err = p.req.Compute(p.manifestBytes, func() (err error) {
-			reason, err = gs.checkChain(chain)
-			return err
+		err = p.req.Compute(p.manifestBytes, func() error {
+			reason = gs.checkChain(chain)
+			return nil
 		})
 		if err != nil {
 			return err
@@ -72,9 +71,8 @@ func (p *plan) readPlannedGuards(v *storage.View, collection string) (*guards, e
 	return readGuards(v, p.app, collection, &active, &next, pending)
 }
 
-// checkChain is like [comparison.checkDepartures] for each entity that has a value at only one
-// guarded path that the chain renames.
-func (gs *guards) checkChain(chain *functions.DeclaredChain) (reason string, err error) {
+// checkChain returns the reason why a rename of the chain weakens a guard, or "".
+func (gs *guards) checkChain(chain *functions.DeclaredChain) string {
 	finalNames := map[string]string{}
 	for _, g := range gs.list {
 		for _, path := range g.active {
@@ -82,47 +80,31 @@ func (gs *guards) checkChain(chain *functions.DeclaredChain) (reason string, err
 			if _, known := finalNames[name]; !known {
 				finalNames[name] = chain.FinalName(name)
 			}
-			if finalNames[name] == "" || finalNames[name] == name || !slices.Contains(g.formerPaths(), path) {
+			if finalNames[name] == "" || finalNames[name] == name {
 				continue
 			}
-			reason, err = g.checkMove(path, finalNames[name]+path[len(name):])
-			if err != nil {
-				return "", err
-			}
-			if reason != "" {
-				return reason, nil
+			if reason := g.checkMove(path, finalNames[name]+path[len(name):]); reason != "" {
+				return reason
 			}
 		}
 	}
-	return "", nil
+	return ""
 }
 
-// checkMove returns the reason why moving a value from one path to another weakens g, or "".
-func (g *guard) checkMove(from, to string) (reason string, err error) {
-	c := &comparison{before: nestedObject(from, []byte("1")), after: nestedObject(to, []byte("1"))}
-	c.beforeLeaves = leafHashes(c.before)
-	c.afterLeaves = leafHashes(c.after)
-	c.remigrate = func(properties []byte) ([]byte, error) {
-		var value []byte
-		hasLeaf(properties, func(l *leaf) bool {
-			value = l.text
-			return true
-		})
-		if value == nil {
-			return []byte("{}"), nil
-		}
-		return nestedObject(to, value), nil
+// checkMove returns the reason why moving a value from an active path of g weakens g, or "".
+func (g *guard) checkMove(from, to string) string {
+	isDropped := !slices.Contains(g.next, from)
+	// The paths of a rule are not interchangeable, unless its text changes.
+	isGuarded := g.next.contains(to) && (!g.isRule || g.isEdited)
+	switch {
+	case isGuarded:
+		return ""
+	case g.hides: // Removing the old name must not expose a hidden value.
+		return fmt.Sprintf("the migrations expose property %.50s as %.50s; add the new name to %s, or stop hiding the old one in an earlier deployment", from, to, g.name)
+	case !isDropped:
+		return fmt.Sprintf("the migrations move property %.50s to %.50s, but %s has the old name; change it in the same deployment, or copy the value in an earlier one", from, to, g.name)
+	case g.isRule && len(g.added()) > 0 && !g.added().contains(to):
+		return fmt.Sprintf("the migrations move property %.50s to %.50s, but %s reads %.50s instead; correct that name, or change the rule in an earlier deployment", from, to, g.name, g.added()[0])
 	}
-	return c.checkDeparture(g, from)
-}
-
-// nestedObject returns the JSON object that has only the given value at a path.
-func nestedObject(path string, value []byte) []byte {
-	name := topLevelName(path)
-	if name != path {
-		value = nestedObject(path[len(name)+1:], value)
-	}
-	var object jsontext.Builder
-	object.Name(name).Raw(value)
-	return object.Finish()
+	return ""
 }

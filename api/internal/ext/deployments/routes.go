@@ -254,6 +254,9 @@ func (s *service) DeploySettings(c *entities.Call, change *command.CollectionCha
 			return nil, err
 		}
 	}
+	if len(p.trust.Changes) > 0 && !confirmed.IsExplicit {
+		return nil, functions.ErrDestructive(p.trust.Changes[0].Path, []string{p.trust.Changes[0].Reason})
+	}
 	content := *change
 	content.Settings.Task = entity.ID{}
 	content.Settings.By = ""

@@ -124,21 +124,6 @@ func (m *Migrator) Migrate(ctx context.Context, collection string, protected []s
 	return n, err
 }
 
-// Try returns the result of the migrations for an entity as if it had the given properties, or nil
-// if a migration fails for them. It writes nothing to the log of functions.
-func (m *Migrator) Try(ctx context.Context, collection string, protected []string, e entity.Entity, properties []byte) ([]byte, error) {
-	e.JSON = properties
-	list := []entity.Entity{e}
-	_, err := m.runChain(ctx, collection, migrationStep{entities: list, maxBytes: command.MaxEntity, protected: protected, isTrial: true})
-	if errors.As(err, new(*MigrationError)) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	return list[0].JSON, nil
-}
-
 // runChain runs a copy of step for each migration of a collection, and returns the number of
 // leading entities that have passed through all of them.
 func (m *Migrator) runChain(ctx context.Context, collection string, step migrationStep) (int, error) {
@@ -173,7 +158,6 @@ type migrationStep struct {
 	done, bytes int // number and size of the results
 	maxBytes    int
 	protected   []string // see [Migrator.Migrate]
-	isTrial     bool     // whether the step belongs to [Migrator.Try]
 
 	offered      *entity.Entity // argument of the running handler, or nil
 	numbers      *validation.NumberMap
@@ -216,7 +200,7 @@ func (m *Migrator) runHandler(ctx context.Context, f *entity.Function, step *mig
 	r := m.service.newRun(m.app, m.bundle, f, caller{Cause: entity.Cause{Admin: true}, label: "migration"}, []byte("null"))
 	defer r.release()
 	r.step = step
-	r.omitRecord = func(rec *logRecord) bool { return step.isTrial || (rec.Outcome == "ok" && len(rec.Console) == 0) }
+	r.omitRecord = func(rec *logRecord) bool { return rec.Outcome == "ok" && len(rec.Console) == 0 }
 	ctx, cancel := context.WithTimeout(m.service.withBudget(ctx, m.app), r.runtime.elapsed)
 	defer cancel()
 	_, cause := r.attempt(ctx)

@@ -32,9 +32,6 @@ const ambiguous = "ambiguous_property"
 // checkWritten returns a *hookRejection if the properties have another form of a name in the code.
 // A program of the deployment must have started.
 func (d *deployed) checkWritten(collection string, properties []byte, declared spelling.Declared) error {
-	if collection == "notifications" { // Their payloads have the names of outside services.
-		return nil
-	}
 	err := d.names.Load().Check(properties, declared)
 	if c, ok := errors.AsType[*spelling.Conflict](err); ok {
 		const format = "%v in the application's code; send it in that form, or %s in the schema of collection %s"

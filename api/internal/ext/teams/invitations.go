@@ -76,6 +76,9 @@ func (c *call) invite() (*wire.Response, error) {
 		return nil, err
 	}
 	op := command.InviteToTeam{Email: strings.TrimSpace(body.Email), Role: cmp.Or(body.Role, entity.TeamMember)}
+	if err := c.mailer.RespellName(c.Req, &op.Email); err != nil {
+		return nil, err
+	}
 	if !auth.IsPlausibleEmail(op.Email) {
 		return nil, fault.New(fault.IllegalArgument, "email must be a valid email address (got %.100q)", op.Email)
 	}

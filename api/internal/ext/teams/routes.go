@@ -23,6 +23,8 @@ type Mailer interface {
 	// TeamInvitationEmail returns the commands that send an invitation. The caller must call undo if
 	// the commands are not applied.
 	TeamInvitationEmail(req *wire.Request, address, team, link string) (ops []command.Op, undo func(), err error)
+	// RespellName replaces an address with the spelling that the invitee's account has or will have.
+	RespellName(req *wire.Request, address *string) error
 }
 
 // Handlers serves the team routes. It is safe for concurrent use.

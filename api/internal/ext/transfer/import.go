@@ -151,6 +151,9 @@ func (im *lineImport) runPass(body []byte) error {
 		if err := im.options.reviewRegainedAccess(b); err != nil {
 			return err
 		}
+		if err := im.options.reviewTrustedValues(b); err != nil {
+			return err
+		}
 		if err := im.options.recordStart(b); err != nil {
 			return err
 		}

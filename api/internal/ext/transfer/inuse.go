@@ -49,6 +49,10 @@ func readCollectionState(v *storage.View, app entity.AppID, name string) (state 
 	if err != nil {
 		return state, err
 	}
+	if stored.Model.HasWritable { // The access mode "owner" starts with an empty list.
+		initial.Modeled = true
+		initial.Model.HasWritable = true
+	}
 	// Clearing the settings resets Declared, but keeps the rules, the schema and the model.
 	own := export.Settings(name, &stored)
 	hasOwnSettings := own != nil && (stored.Declared || len(differingSettings(own, export.Settings(name, &initial))) > 0)

@@ -65,6 +65,12 @@ func (r *accessReview) review(b *batch, confirmed bool) error {
 			b.reject(line, fault.New(fault.ConfirmationRequired, "the import would restore %s%s; to confirm, repeat it with --yes (allowWidening=true)", access, doubt))
 		}
 	}
+	b.removeLines(rejected)
+	return nil
+}
+
+// removeLines removes the items of rejected lines.
+func (b *batch) removeLines(rejected map[uint64]bool) {
 	b.lines = slices.DeleteFunc(b.lines, func(line uint64) bool { return rejected[line] })
 	switch op := b.op.(type) {
 	case *command.ImportEntities:
@@ -74,7 +80,6 @@ func (r *accessReview) review(b *batch, confirmed bool) error {
 	case *command.ImportModel:
 		op.Items = slices.DeleteFunc(op.Items, func(item command.ModelItem) bool { return rejected[item.Line] })
 	}
-	return nil
 }
 
 // regainedAccess describes the access that item i of b would restore, or returns "" if there is

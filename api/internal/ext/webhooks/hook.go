@@ -2,6 +2,7 @@ package webhooks
 
 import (
 	"encoding/json"
+	"fmt"
 
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -17,6 +18,7 @@ type hook struct {
 	Condition   string    `json:"condition,omitempty"`
 	Paused      bool      `json:"paused,omitempty"`
 	MaxChanges  int       `json:"maxChanges,omitempty"` // maximum number of changes per message; zero selects the default
+	Edits       uint64    `json:"edits,omitempty"`      // number of times that the settings have been saved again
 
 	Headers     []byte   `json:"headers,omitempty"` // encrypted JSON encoding of the custom [Headers]
 	HeaderNames []string `json:"headerNames,omitempty"`
@@ -92,13 +94,16 @@ type Webhook struct {
 	LastError    string   `json:"lastError,omitempty"`
 	NextAttempt  int64    `json:"nextAttempt,omitempty" doc:"Unix milliseconds"`
 	Secret       string   `json:"secret,omitempty" doc:"signing secret; set only when it has just been generated"`
+
+	// Version changes whenever the settings are saved, even if they stay the same.
+	Version string `json:"-"`
 }
 
 func newWebhook(t *entity.Task, h *hook) *Webhook {
 	s := &Webhook{
 		UUID: t.ID.String(), Name: h.Name, URL: h.URL, Collection: h.Collection, Condition: h.Condition, State: stateActive, Created: t.Created, Position: h.Position,
 		Deliveries: t.Done, LastDelivery: h.Delivered, Failures: h.Failures, LastError: h.LastError,
-		MaxChanges: h.MaxChanges, HeaderNames: h.HeaderNames, SizeLimit: h.SizeLimit,
+		MaxChanges: h.MaxChanges, HeaderNames: h.HeaderNames, SizeLimit: h.SizeLimit, Version: fmt.Sprintf("%s/%d", t.ID, h.Edits),
 	}
 	switch {
 	case h.Paused:

@@ -1,8 +1,6 @@
 package webhooks
 
 import (
-	"cmp"
-	"context"
 	"strconv"
 
 	"github.com/trellisdb/trellis/api/internal/base/route"
@@ -125,15 +123,8 @@ func (s *Service) changeWebhook(c *route.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.onSave != nil {
-		s.onSave(c.Req.Context(), c.App.ID, cmp.Or(status.Name, status.UUID))
-	}
 	return webhookResponse(c, status, nil)
 }
-
-// OnSave sets the function that is called after a request has edited a webhook, with the webhook's
-// name, or its UUID if it has none. OnSave must be called before the first request.
-func (s *Service) OnSave(f func(ctx context.Context, app entity.ID, name string)) { s.onSave = f }
 
 func (s *Service) removeWebhook(c *route.Call) (*wire.Response, error) {
 	status, err := s.Remove(c.Req.Context(), &c.App.Application, c.Segment("webhook"), c.Apply)

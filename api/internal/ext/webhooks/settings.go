@@ -68,8 +68,6 @@ type Service struct {
 		sync.Mutex
 		waits map[entity.AppID][]*idleWaiter // oldest first
 	}
-
-	onSave func(ctx context.Context, app entity.ID, name string) // see [Service.OnSave]
 }
 
 // New creates a Service. A Service does not need to be closed.
@@ -273,7 +271,10 @@ func checkDelivery(c Change) error {
 
 // Edit updates a webhook. If delivery had stopped because of failures, it is retried immediately.
 func (s *Service) Edit(ctx context.Context, app *wire.Application, id string, c Change, propose func(command.Op) error) (*Webhook, error) {
-	return s.edit(ctx, app, id, propose, func(key entity.ID, h *hook) error { return s.apply(ctx, app, key, h, c) })
+	return s.edit(ctx, app, id, propose, func(key entity.ID, h *hook) error {
+		h.Edits++
+		return s.apply(ctx, app, key, h, c)
+	})
 }
 
 // edit updates a webhook's stored state by calling the change function. It retries if the task's

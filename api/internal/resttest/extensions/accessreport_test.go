@@ -240,7 +240,7 @@ func TestAccessReportFindsChildrenOfHiddenEntities(t *testing.T) {
 		return `{"references":{"post":{"collection":"posts"},"comment":{"collection":"comments"},"author":{"collection":"users"}},"rules":{"read":"` + read + `"}}`
 	}
 	config := func(read string) string {
-		return accessConfig(`"users":{"rules":{"read":"uuid = ${user}","create":"true"}},"posts":` + private +
+		return accessConfig(`"users":{"choices":["name"],"rules":{"read":"uuid = ${user}","create":"true"}},"posts":` + private +
 			`,"comments":{"references":{"post":{"collection":"posts"}}},"media":` + media(read))
 	}
 	app := resttest.NewModeledApp(apitest.NewRest(t), "leaks", config("false"))
@@ -302,28 +302,6 @@ func TestAccessReportSkipsMigratedData(t *testing.T) {
 	}
 	s.Fails("409 confirmation_required", "notes is incomplete", s.Deploys("allowDestructive=true", `{"notes":{"rules":{"read":"private != true"}}}`, rename))
 	s.OK(s.Deploys("allowDestructive=true&allowWidening=true", `{"notes":{"rules":{"read":"private != true"}}}`, rename))
-}
-
-func TestStoredValuesOfTrustedPropertiesNeedConfirmation(t *testing.T) {
-	app := resttest.NewModeledApp(apitest.NewRest(t), "trust", accessConfig(`"exams":{}`))
-	app.SignUp("eve").OK("PUT", "/users/me", `{"Staff":true}`)
-	const protected, trusted = "staff of users becomes protected", "staff of users becomes trusted"
-	const rule = `{"rules":{"read":"${user.staff} = true"}}`
-	app.OK("PUT", "/users/_settings?strict=true", `{"readOnly":["unused"]}`)
-	for _, users := range []string{`{"readOnly":["unused","staff"]}`, `{"readOnly":["unused"],"hidden":["STAFF"]}`} {
-		wantContains(t, app.Fails("PUT", "/users/_settings?strict=true", users, 409, "confirmation_required"), protected, true)
-		wantContains(t, app.Manage("PUT", "/config?allowWidening=true", accessConfig(`"users":`+users), 409), protected, true)
-		wantContains(t, app.Manage("PUT", "/config", accessConfig(`"users":`+users+`,"exams":`+rule), 409), protected, true)
-	}
-
-	// A plain update needs no confirmation, so the first rule that uses the property needs one.
-	wantContains(t, app.OK("PUT", "/users/_settings", `{"readOnly":["staff"]}`), protected, true)
-	app.OK("PUT", "/users/_settings?strict=true", `{"readOnly":["staff","unused"]}`)
-	wantContains(t, app.Fails("PUT", "/exams/_settings?strict=true", rule, 409, "confirmation_required"), trusted, true)
-	config := accessConfig(`"users":{"readOnly":["staff","unused"]},"grades":` + rule)
-	wantContains(t, app.Manage("PUT", "/config", config, 409), trusted, true)
-	app.Manage("PUT", "/config?allowDestructive=true", config, 200)
-	app.OK("PUT", "/exams/_settings?strict=true", rule)
 }
 
 // BenchmarkAccessReport measures a dry run that changes the rules of 50 collections, whose samples

@@ -60,7 +60,7 @@ func TestUpgradeChecksProfileLikeSignUp(t *testing.T) {
 	admin := func(method, path string, body any) apitest.Result {
 		return w.OK(apitest.Call{Method: method, Path: "/acme/shop" + path, Token: w.Acme.Owner, Body: body})
 	}
-	admin("PUT", "/users/_settings", apitest.Object{
+	admin("PUT", "/users/_settings?allowDestructive=true&allowWidening=true", apitest.Object{
 		"rules":    apitest.Object{"read": "false", "update": "false", "create": "not age < 18"},
 		"stamp":    apitest.Object{"tier": "free"},
 		"readOnly": []string{"credits"}, "hidden": []string{"note"}, "immutable": []string{"age", "region", "username"},

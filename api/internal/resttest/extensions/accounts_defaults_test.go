@@ -234,7 +234,7 @@ func TestUnprovenAddressReceivesNoGrant(t *testing.T) {
 			w.Rejected(resttest.IllegalArgument, c)
 		}
 	}
-	w.OK(shopCall("PUT", "/users/_settings", admin, `{"readOnly":["plan"]}`))
+	w.OK(shopCall("PUT", "/users/_settings?allowDestructive=true", admin, `{"readOnly":["plan"]}`))
 	const plan = `{"plan":"pro"}`
 	for _, c := range []apitest.Call{
 		shopCall("POST", "/users;ql=email='ana@example.org'/roles/admin", admin, nil),

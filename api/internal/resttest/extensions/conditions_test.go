@@ -483,7 +483,7 @@ func TestMisleadingConditionsAreRejectedEverywhere(t *testing.T) {
 
 func TestUnknownTestsDenyAccess(t *testing.T) {
 	a := resttest.NewModeledApp(apitest.NewRest(t), "unknown", `{"version":1,"access":"owner","roles":{"guest":["get:/posts","post:/users"]},"collections":{
-		"bans":{"unique":[["blocked","member"]]},"posts":{"stamp":{"owner":"${user}"},"rules":{"create":"true"}}}}`)
+		"users":{"choices":["name"]},"bans":{"unique":[["blocked","member"]]},"posts":{"stamp":{"owner":"${user}"},"rules":{"create":"true"}}}}`)
 	ana, bo, cy := a.SignUp("ana"), a.SignUp("bo"), a.SignUp("cy")
 	for name, author := range map[string]resttest.Member{"ana": ana, "bo": bo, "cy": cy} {
 		author.OK("POST", "/posts", `{"name":"`+name+`"}`)

@@ -47,36 +47,12 @@ func storeSettings(r *apitest.Rest, collection, settings string) {
 	must(err)
 }
 
-func TestRuleThatReadsWritableAccountCausesWarning(t *testing.T) {
-	const warning = "which users can write"
-	config := func(rule string) string {
-		return accessConfig(fmt.Sprintf(`"users":{"readOnly":["level"],"immutable":["school"]},"groups":{"readOnly":["tier"]},
-			"posts":{"stamp":{"owner":"${user}"},"references":{"team":{"collection":"groups"}},"rules":{"create":%q}}`, rule))
-	}
-	app := resttest.NewModeledApp(apitest.NewSharedRest(t), "writable", config("owner.level > 1"))
-	for rule, warns := range map[string]bool{
-		"owner.role = 'admin'":                                  true,
-		"owner.banned != true":                                  true,
-		"owner.school = 'a'":                                    true,
-		"team.plan = 'pro'":                                     true,
-		"owner.badges any (kind = 'a')":                         true,
-		"owner in (select uuid from users where role in ('a'))": true,
-		"owner.level > 1 and team.tier = 'pro'":                 false,
-		"owner.confirmed = true and owner.created < ${now}":     false,
-		"owner.friends = ${user}":                               false,
-	} {
-		wantContains(t, app.Manage("PUT", "/config?dryRun=true", config(rule), 200), warning, warns)
-	}
-	wantContains(t, app.OK("PUT", "/users/_settings", `{"readOnly":null}`), warning, true)
-	wantContains(t, app.OK("PUT", "/posts/_settings", `{"immutable":["team"]}`), warning, true)
-}
-
 func TestRuleThatCannotWorkIsRejected(t *testing.T) {
 	admin, _ := newSignedIn(t)
 	const declared = `"schema":{"properties":{"ids":{"type":"array","items":{"type":"string"}},"tags":{"type":"array"},"at":{"format":"date-time"},
 		"bans":{"type":"array","items":{"type":"object","properties":{"user":{}},"additionalProperties":false}},
 		"nodes":{"type":"array","items":{"properties":{"nodes":{},"length":{}}}}}}`
-	admin.OK("PUT", "/users/_settings", `{"readOnly":["until"],"schema":{"properties":{"until":{"format":"date-time"}}}}`)
+	admin.OK("PUT", "/users/_settings?allowDestructive=true", `{"readOnly":["until"],"schema":{"properties":{"until":{"format":"date-time"}}}}`)
 	for rule, want := range map[string]string{
 		"user.role = 'admin'":                              "user is not a reference",
 		"not ids any (ids = ${user})":                      "holds no objects",

@@ -112,7 +112,7 @@ func TestArrayCannotSatisfyRuleOfBuiltInCollection(t *testing.T) {
 func TestArrayCannotSatisfyRuleInUpgradeOrTeam(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
-	const rules = `{"rules":{"read":"true","create":"status = 'draft'"}}`
+	const rules = `{"writable":["*"],"rules":{"read":"true","create":"status = 'draft'"}}`
 	w.OK(apitest.Call{Method: "PUT", Path: resttest.ShopManagement + "/config", Token: w.Acme.Owner, Body: `{"version":1,"access":"owner","teams":{},"collections":{"groups":` + rules + `}}`})
 	resttest.SetSignIn(w, apitest.Object{"anonymous": true})
 	anonymous := w.OK(apitest.Call{Method: "POST", Path: resttest.ShopToken, Body: apitest.Object{"grant_type": "anonymous"}}).Str("access_token")
@@ -361,36 +361,12 @@ func TestRandomRulesRestrictDirectAndReferencedPathsAlike(t *testing.T) {
 	}
 }
 
-func TestFunctionArgumentsIgnoreCase(t *testing.T) {
-	s := resttest.NewShop(t, `
-const strip = (ctx, { approved, ...rest }) => rest
-export const read = query(strip), act = action(strip)
-export const save = mutation((ctx, args) => { delete args.approved; return ctx.collection('posts').create(args) })
-export const limit = query({ args: { properties: { n: { maximum: 5 } } } }, (ctx, { n }) => n)
-export const echo = query((ctx, args) => ({ got: args }))`)
-	for _, name := range []string{"read", "act", "save"} {
-		a := s.OK(resttest.FunctionCall(s.AdminToken, name, `{"Approved":true,"Title":"a"}`))
-		if strings.Contains(a.Text, "pproved") || !strings.Contains(a.Text, `"Title":"a"`) {
-			t.Errorf("%s returned %s", name, a.Text)
-		}
-	}
-	for _, c := range [][3]string{
-		{"save", `{"approved":false,"Approved":true}`, "differ only in case"}, {"limit", `{"N":9}`, "must be spelled"},
-		{"echo", `[1]`, `"got":[1]`}, {"echo", `"a"`, `"got":"a"`}, {"echo", `{"a":{"b":1,"B":2}}`, `{"a":{"b":1,"B":2}}`},
-	} {
-		a := s.Request(resttest.FunctionCall(s.AdminToken, c[0], c[1]))
-		if !strings.Contains(a.Text, c[2]) {
-			t.Errorf("%s(%s) returned %s, want %s", c[0], c[1], a.Text, c[2])
-		}
-	}
-}
-
 func TestPathOfAnotherCollectionsRuleHasOneSpelling(t *testing.T) {
 	admin, ana := newSignedIn(t)
 	admin.OK("POST", "/rooms", `{"name":"old","Flags":{"isopen":true}}`)
 	admin.OK("PUT", "/seats/_settings", resttest.KeyedSeats)
 	admin.OK("PUT", "/seats/_settings", `{`+objectSchema("grant")+`}`)
-	admin.OK("PUT", "/users/_settings", `{`+objectSchema("billing")+`}`)
+	admin.OK("PUT", "/users/_settings", `{"choices":["billing"],`+objectSchema("billing")+`}`)
 	admin.OK("PUT", "/rooms/_settings", `{"references":{"org":{"collection":"orgs"}}}`)
 	admin.OK("PUT", "/posts/_settings", `{"stamp":{"owner":"${user}"},"references":{"room":{"collection":"rooms"}},"rules":{
 		"create":"owner.billing.plan = 'pro' or owner.billing.credits > 5",

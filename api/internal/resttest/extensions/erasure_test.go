@@ -85,7 +85,7 @@ func TestDeletedUserDestroysOnlyOwnDeviceData(t *testing.T) {
 			addDevice(s, "ana", "phone", 1)
 			owners := apitest.Object{"owner": users.Str("entities", 0, "uuid"), "holder": users.Str("entities", 1, "uuid")}
 			device := s.AsAdmin("PUT", "/devices/phone", owners).Str("entities", 0, "uuid")
-			s.AsAdmin("PUT", "/users/_settings", `{"readOnly":["blocked"]}`)
+			s.AsAdmin("PUT", "/users/_settings?allowDestructive=true", `{"readOnly":["blocked"]}`)
 			if tc.rules != `{}` {
 				s.AsAdmin("PUT", "/devices/_settings", `{"rules":`+tc.rules+`}`)
 			}

@@ -29,7 +29,7 @@ func createCopies(r *apitest.Rest, collection string, n int, object string) {
 func TestLargeProfileDoesNotFailSortingThroughReference(t *testing.T) {
 	app := resttest.NewModeledApp(apitest.NewSharedRest(t), "profiles", "")
 	app.OK("PUT", "/posts/_settings", `{"stamp":{"owner":"${user}"},"rules":{"read":"true","create":"true"}}`)
-	app.OK("PUT", "/users/_settings", `{"public":["name","score"]}`)
+	app.OK("PUT", "/users/_settings", `{"public":["name","score"],"writable":["diary","score"]}`)
 	ana, eve := app.SignUp("ana"), app.SignUp("eve")
 	eve.OK("PUT", "/users/me", `{"diary":"`+strings.Repeat("x", 250_000)+`"}`)
 	posts := testscale.Pick(4200, 9000)

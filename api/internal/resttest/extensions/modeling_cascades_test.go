@@ -143,8 +143,8 @@ func TestUsersAndGroupsHaveConstraints(t *testing.T) {
 	config := func(groups string) string {
 		return fmt.Sprintf(`{"version":1,"access":"owner","teams":{},"groups":[%s],"collections":{
 			"firms":{"rules":{"read":"true"}},
-			"users":{"unique":[["phone"]],"references":{"firm":%[2]s},"sequences":{"no":{}},"public":["firm"]},
-			"groups":{"unique":[["slug"]],"references":{"firm":%[2]s},"sequences":{"no":{}},
+			"users":{"writable":["phone","firm"],"unique":[["phone"]],"references":{"firm":%[2]s},"sequences":{"no":{}},"public":["firm"]},
+			"groups":{"writable":["slug","firm"],"unique":[["slug"]],"references":{"firm":%[2]s},"sequences":{"no":{}},
 				"schema":{"required":["slug"],"additionalProperties":false,"properties":{"slug":{"maxLength":3},"firm":{}}}},
 			"tasks":{"references":{"assignee":{"collection":"users","match":["firm"],"onDelete":"clear"}}}}}`, groups, cascadeFrom("firms"))
 	}
@@ -303,7 +303,7 @@ func TestFunctionsCountDuringAnIndirectOrUnrelatedCascade(t *testing.T) {
 func TestCascadeKeepsAnAdminOfEachTeam(t *testing.T) {
 	r, withoutTasks := startPausable(t)
 	app := resttest.NewModeledApp(r, "staff", fmt.Sprintf(`{"version":1,"access":"owner","teams":{},"collections":{
-		"firms":{"rules":{"read":"true","delete":"true"}},"users":{"references":{"firm":%[1]s}},"groups":{"references":{"firm":%[1]s}}}}`, cascadeFrom("firms")))
+		"firms":{"rules":{"read":"true","delete":"true"}},"users":{"references":{"firm":%[1]s}},"groups":{"writable":["firm"],"references":{"firm":%[1]s}}}}`, cascadeFrom("firms")))
 	ana, bo, cy, eve := app.SignUp("ana"), app.SignUp("bo"), app.SignUp("cy"), app.SignUp("eve")
 	firm := resttest.UUIDOf(app.Rest, "POST", "/firms", `{"n":1}`)
 	inFirm := `{"firm":"` + firm + `"}`

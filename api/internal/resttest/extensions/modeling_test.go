@@ -693,7 +693,7 @@ func TestRetryDoesNotRevealATeamToAFormerMember(t *testing.T) {
 }
 
 func TestRetryDoesNotRevealAFormerMemberOfAGroup(t *testing.T) {
-	app := resttest.NewModeledApp(apitest.NewRest(t), "retry", "")
+	app := resttest.NewModeledApp(apitest.NewRest(t), "retry", accessConfig(`"users":{"writable":["desk"]}`))
 	bo := app.SignUp("bo")
 	app.OK("POST", "/groups", `{"path":"staff"}`)
 	for _, p := range []string{"post:/users", "get,post,put:/groups/staff/users/**", "post:/users/*/groups/staff", "put:/users/*"} {

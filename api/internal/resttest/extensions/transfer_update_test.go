@@ -198,7 +198,7 @@ func TestImportGrantsNothingByAKeyThatUsersChoose(t *testing.T) {
 
 	const file = "badge,role,city\nE1,admin,\nE1,,Oslo\n"
 	wantParts(t, importWith(w, "users", "csv", `"key":"badge"`, file), "1 updated, 1 failed", "make it readOnly")
-	w.Must("PUT", "/acme/shop/users/_settings", w.Admin, `{"readOnly":["role","badge"]}`)
+	w.Must("PUT", "/acme/shop/users/_settings?allowDestructive=true", w.Admin, `{"readOnly":["role","badge"]}`)
 	wantParts(t, importWith(w, "users", "csv", `"key":"badge"`, file), "2 updated, 0 failed")
 }
 

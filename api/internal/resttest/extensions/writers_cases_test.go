@@ -95,15 +95,15 @@ func TestBuiltInNamesAreRespelled(t *testing.T) {
 	}
 }
 
-func TestFunctionsReadUndeclaredNamesAlike(t *testing.T) {
+func TestFunctionsReadAndRepairUndeclaredNames(t *testing.T) {
 	s := resttest.NewShop(t, resttest.Evaluators+`
 export const check = before('items', ({ entity }) => ({ seenByHook: entity.approved, ...entity }))
 export const log = after('items', (ctx, { entity }) => ctx.collection('logs').create({ name: 'log', seen: entity.approved }))`)
 	s.AsAdmin("POST", "/items", `{"name":"a","Approved":true}`)
 	s.WaitForQueue(0)
 	s.Returns(`[true,true,true,true]`, s.Eval("read",
-		`const a = await c('items').get('a'); return [a.seenByHook, (await c('logs').get('log')).seen, a.approved, (await c('items').first()).approved]`))
-	s.Returns(`1`, s.Eval("write", `const a = await c('items').get('a'); return a.approved && (await c('items').update(a, { ...a, n: 1 })).n`))
+		`const a = await c('items').get('a'); return [a.seenByHook, (await c('logs').get('log')).seen, a.Approved, !('approved' in (await c('items').first()))]`))
+	s.Returns(`1`, s.Eval("write", `const a = await c('items').get('a'); return a.Approved && (await c('items').update(a, { ...a, n: 1 })).n`))
 	s.Fails("500 function_failed", "another spelling", s.Eval("write", `await c('items').update('a', { approved: false })`))
 	s.AsAdmin("PUT", "/items/_settings", `{"readOnly":["approved"]}`)
 	s.Fails("500 function_failed", "must be spelled", s.Eval("write", `await c('items').update('a', { APPROVED: true })`))

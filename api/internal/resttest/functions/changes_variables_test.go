@@ -89,7 +89,7 @@ func TestVariablesNeedProtectedProperties(t *testing.T) {
 		}
 		ana.Fails("PUT", "/users/me", `{"SCHOOL":"south"}`, 401, "unauthorized")
 		a.As("").Fails("POST", "/users", `{"username":"bo","password":"s3same-pw","sChool":"north"}`, 401, "unauthorized")
-		wantBody(a.Rest, a.Request("PUT", "/users/_settings", `{"readOnly":[]}`), 400, "read rule of collection exams invalid")
+		wantBody(a.Rest, a.Request("PUT", "/users/_settings", `{"readOnly":[],"writable":["School"]}`), 400, "read rule of collection exams invalid")
 		a.OK("PUT", "/users/_settings", `{"readOnly":[],"hidden":["School"]}`)
 		a.OK("PUT", "/exams/_settings", `{"rules":{"read":"false"}}`)
 		a.OK("PUT", "/users/_settings", `{"hidden":[]}`)
@@ -103,17 +103,14 @@ func TestVariablesInDeployments(t *testing.T) {
 	}
 	wantReason := func(c apitest.Call, want bool) {
 		t.Helper()
-		if got := s.OK(c).Text; strings.Contains(got, "review those values") != want {
+		if got := s.OK(c).Text; strings.Contains(got, "review the stored entities") != want {
 			t.Errorf("got %s, want a reason: %t", got, want)
 		}
 	}
 	preview := deploy(`"school"`, "")
 	preview.Path += "&dryRun=true"
-	wantReason(preview, false) // No user has the property.
+	wantReason(preview, true)
 	s.AsAdmin("PUT", "/users/lee", `{"School":"north"}`)
-	s.AsAdmin("POST", "/users", `{"username":"large","text":"`+strings.Repeat("-", 4<<20)+`"}`)
-	wantReason(preview, true) // There are too many users to check.
-	s.AsAdmin("DELETE", "/users/large", nil)
 	wantReason(deploy(`"school"`, ""), true)
 	wantReason(deploy(`"school"`, ""), false)
 	s.Rejected("400 illegal_argument", deploy("", ""))

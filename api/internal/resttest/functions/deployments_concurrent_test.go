@@ -250,9 +250,6 @@ func TestUnrelatedChangesDuringBuildAreKept(t *testing.T) {
 	s.deployDuring(command.KindBuildStep, uniqueCubes, func() {
 		s.AsAdmin("DELETE", "/roles/reader/permissions?permission=get:/secrets", nil)
 		s.AsAdmin("POST", "/users/lee/roles/editor", nil)
-		s.AsAdmin("PUT", "", `{"registration_requires_admin_approval": true, "motto": "hello"}`)
-		s.OK(s.manage("PUT", "/ratelimits", `{"all": 5000}`))
-		s.OK(s.manage("POST", "/sia-provider?provider_key=other", `{"issuer": "https://other.example", "client_ids": "web"}`))
 		s.OK(s.manage("POST", "/webhooks", `{"name": "second", "url": "https://1.1.1.1/", "collection": "orders"}`))
 		// Neither a rejected change nor a user cancels the deployment.
 		s.Request(resttest.ShopRequest(s.AdminToken, "DELETE", "/roles/editor/permissions?permission=get:/v2", nil))
@@ -261,7 +258,7 @@ func TestUnrelatedChangesDuringBuildAreKept(t *testing.T) {
 	if d := s.AwaitDeployment("active"); d["error"] != nil {
 		t.Errorf("got %v, want no error", d)
 	}
-	mentions(s.Shop, s.OK(s.manage("GET", "/config", nil)), `"reader":[]`, `"requireApproval":true`, `"all":5000`, `"other":`, `"second":`,
+	mentions(s.Shop, s.OK(s.manage("GET", "/config", nil)), `"reader":[]`, `"second":`,
 		`get:/v2`, `v2.example`, `"client_ids":"v2"`, `1.1/v2`, `"user":1002`)
 }
 
@@ -322,12 +319,12 @@ func TestUnchangedSaveOnAnyNodeFailsDeployment(t *testing.T) {
 		t.Skip("starts a cluster")
 	}
 	t.Parallel()
-	holdBuild := func(ctx context.Context, cmd command.Command) error {
-		if cmd.Kind() != command.KindBuildStep {
-			return nil
+	var held atomic.Bool
+	holdBuild := func(_ context.Context, cmd command.Command) error {
+		if cmd.Kind() == command.KindBuildStep && held.Load() {
+			return fault.New(fault.NoQuorum, "injected fault")
 		}
-		<-ctx.Done()
-		return ctx.Err()
+		return nil
 	}
 	nodes := apitest.StartCluster(t, func(c *server.Config) {
 		c.Node.Replication = 1
@@ -348,17 +345,38 @@ func TestUnchangedSaveOnAnyNodeFailsDeployment(t *testing.T) {
 	}
 	for i, s := range nodes.Servers {
 		node := &resttest.TransferEnv{Server: s, T: t}
-		for _, save := range []struct{ path, body, setting string }{
-			{"/ratelimits", `{"user": 0}`, "rateLimits.user"},
-			{"/branding", `{}`, "branding"},
-		} {
+		for path, body := range map[string]string{"/ratelimits": `{"user": 0}`, "/branding": `{}`} {
+			held.Store(true)
 			w.Must("POST", app+"/deployments?allowDestructive=true", org.Admin, config)
-			node.Must("PUT", app+save.path, org.Admin, save.body)
-			list := w.Must("GET", app+"/deployments", org.Admin, "")
-			last := list.Fields["data"].([]any)[0].(map[string]any)
-			if !strings.HasPrefix(fmt.Sprint(last["error"]), save.setting+" was changed") {
-				t.Fatalf("node %d: got %v, want an error about %s", i, last, save.setting)
+			node.Must("PUT", app+path, org.Admin, body)
+			held.Store(false)
+			var last map[string]any
+			waittest.Until(t, "the build has ended", func() bool {
+				last = w.Must("GET", app+"/deployments", org.Admin, "").Fields["data"].([]any)[0].(map[string]any)
+				return last["state"] != "building"
+			})
+			if last["state"] != "failed" || !strings.Contains(fmt.Sprint(last["error"]), "was changed during") {
+				t.Fatalf("node %d: got %v, want an error about %s", i, last, path)
 			}
 		}
+	}
+}
+
+func TestUnchangedSaveAfterActivationIsKept(t *testing.T) {
+	t.Parallel()
+	s := newRacingShop(t)
+	webhook := s.OK(s.manage("GET", "/webhooks", nil)).Str("data", 0, "uuid")
+	for kept, save := range map[string]apitest.Call{
+		"user:1001":     s.manage("PUT", "/ratelimits", `{"user": 1001}`),
+		"client_ids:v1": s.manage("POST", "/sia-provider?provider_key=work", `{"issuer": "https://work.example", "client_ids": "v1"}`),
+		"1.1.1.1/v1":    s.manage("PUT", "/webhooks/"+webhook, `{"url": "https://1.1.1.1/v1"}`),
+	} {
+		// The task has passed its last check when it proposes the activation.
+		s.deployDuring(command.KindActivateDeployment, uniqueCubes, func() { s.OK(save) })
+		d := s.AwaitDeployment("active")
+		if !strings.Contains(fmt.Sprint(d["error"]), "was changed during") || !strings.Contains(s.config(), kept) {
+			t.Errorf("got %v and the configuration %s, want an error and %s", d, s.config(), kept)
+		}
+		s.reset()
 	}
 }

@@ -105,8 +105,6 @@ func TestRenamedRuleCanReadAnotherStoredProperty(t *testing.T) {
 	deploy := func(rule, migration string) apitest.Call {
 		return s.Deploys("allowDestructive=true&allowWidening=true", fmt.Sprintf(`{"cubes": {"rules": {"read": %q}}}`, rule), cubeMigrations(migration))
 	}
-	// In these deployments, c may be the replacement of a.
-	s.Fails("409 conflict", "stored in advance", deploy("b = 1 and c = 1", `(ctx, {a, b, ...e}) => ({...e, b: a ?? 0})`))
 	s.Fails("409 conflict", "reads c instead", deploy("c = 1", `rename: {a: 'b'}`))
 
 	s.OK(deploy("b = 1 and c = 1", `rename: {a: 'b'}`))

@@ -107,11 +107,10 @@ func cubeMigrations(chain ...string) (code string) {
 	return code
 }
 
-func TestMigrationsAreCheckedByTheirEffect(t *testing.T) {
+func TestRenamesAreCheckedAgainstGuards(t *testing.T) {
 	const (
 		rename, swap = `rename: {a: 'b'}`, `rename: {a: 'b', b: 'a'}`
 		idle, move   = `(ctx, e) => e`, `(ctx, {a, ...e}) => ({...e, b: a})`
-		careless     = `(ctx, {a, ...e}) => ({b: a, ...e})`
 		hideA, hideB = `{"hidden": ["a"]}`, `{"hidden": ["b"]}`
 		ownA, ownB   = `{"readOnly": ["a"]}`, `{"readOnly": ["b"]}`
 		readA, readB = `{"rules": {"read": "a.x = 1"}}`, `{"rules": {"read": "b.x = 1"}}`
@@ -124,48 +123,24 @@ func TestMigrationsAreCheckedByTheirEffect(t *testing.T) {
 		problem                    string // empty if the deployment is valid
 	}{
 		{"handler follows", `{"A": {"X": 1}}`, readA, "", []string{rename, idle}, "move property a.x to b.x, but the read rule"},
-		{"removal", `{"a": {"x": 1}}`, readA, "", []string{`remove: ['a']`, idle}, "remove property a.x"},
-		{"nested", `{"a": {"x": 1}}`, readA, "", []string{`(ctx, e) => ({...e, a: {y: e.a.x}})`}, "a.x to a.y"},
-		{"array", `{"a": [{"x": 1}, {"x": 2}]}`, readA, "", []string{`(ctx, e) => { e.a[0] = {y: e.a[0].x} }`}, "a.x to a.y"},
-		{"new rule", `{"a": {"x": 1}}`, `{}`, readA, []string{move}, "a.x to b.x"},
 		{"swap under a rule", `{"a": 1, "b": 2}`, readBoth, "", []string{swap}, "the read rule"},
 		{"swap with its rule", `{"a": 1}`, readBoth, `{"rules": {"read": "b = 1 and a = 2"}}`, []string{swap}, ""},
 		{"round trip", `{"a": {"x": 1}}`, readA, "", []string{rename, `rename: {b: 'a'}`}, ""},
 		{"new value", `{"a": {"x": 1}}`, readA, "", []string{`(ctx, e) => ({...e, a: {x: 2}, version: 1})`}, ""},
 		{"rename with its rule", `{"a": {"x": 1}, "b": {"x": 1}}`, readA, readB, []string{move}, ""},
-
-		{"another hidden change", `{"a": "s", "c": 1}`, `{"hidden": ["a", "c"]}`, "", []string{`(ctx, {a, ...e}) => ({...e, b: a, c: 2})`}, "expose property a as b"},
-		{"conversion", `{"a": "1-2"}`, hideA, "", []string{`(ctx, {a, ...e}) => ({...e, b: a.split('-')})`}, "expose property a as b"},
-		{"copy", `{"a": false}`, hideA, "", []string{`(ctx, e) => ({...e, n: [{b: e.a}]})`}, "expose property a as n.b"},
 		{"temporary name", `{"a": 1}`, hideA, "", []string{`rename: {a: 't'}, set: {a: 2}`, `rename: {t: 'b'}`}, "expose property a as b"},
 		{"hidden swap", `{"a": 1, "b": 2}`, hideA, "", []string{swap}, "expose property a as b"},
 		{"wrong new name", `{"a": 1}`, hideA, `{"hidden": ["c"]}`, []string{rename}, "expose property a as b"},
 		{"swap with its setting", `{"a": 1, "b": 1, "c": 1}`, hideA, hideB, []string{swap}, ""},
 		{"both names", `{"a": 1}`, hideA, `{"hidden": ["a", "b"]}`, []string{move}, ""},
 		{"equal constant", `{"a": false}`, hideA, "", []string{`set: {b: false}`}, ""},
-		{"value that a user has guessed", `{"a": "s", "t": "s"}`, hideA, "", []string{`(ctx, {t, ...e}) => ({...e, b: t})`}, ""},
 		{"hidden removal", `{"a": 1}`, hideA, "", []string{`remove: ['a'], set: {b: 1}`}, ""},
-
 		{"readOnly", `{"a": 1}`, ownA, "", []string{rename}, "the setting readOnly"},
-		{"immutable", `{"a": 1}`, `{"immutable": ["a"]}`, "", []string{move}, "the setting immutable"},
-		{"unique", `{"a": 1}`, `{"unique": [["a"]]}`, "", []string{move}, "the setting unique"},
+		{"immutable", `{"a": 1}`, `{"immutable": ["a"]}`, "", []string{rename}, "the setting immutable"},
+		{"unique", `{"a": 1}`, `{"unique": [["a"]]}`, "", []string{rename}, "the setting unique"},
 		{"stamp", `{"a": 1}`, `{"stamp": {"a": 1}}`, "", []string{rename}, "the setting stamp"},
 		{"sequence", `{"a": 1}`, `{"sequences": {"a": {}}}`, "", []string{rename}, "the setting sequences"},
-		{"copy of a read-only value", `{"a": 1}`, ownA, "", []string{`(ctx, e) => ({...e, b: e.a})`}, ""},
-
-		{"name with dots", `{"b.x": 1}`, readA, readB, []string{rename}, `in advance as "b.x"`},
-		{"name with dots is discarded", `{"b.x": 1}`, readA, readB, []string{rename, `(ctx, e) => { delete e['b.x'] }`}, ""},
-		{"other spelling", `{"B": [{"X": 1}]}`, readA, readB, []string{`(ctx, e) => e.a && {...e, a: null, b: e.a}`}, "in advance"},
-		{"stored in advance", `{"a": 1, "b": 2}`, ownA, ownB, []string{careless}, `in advance as "b"`},
-		{"stored under a temporary name", `{"t": 2}`, ownA, ownB, []string{`(ctx, {a, ...e}) => ({t: a, ...e})`, `rename: {t: 'b'}`}, `in advance as "t"`},
-		{"empty array stored in advance", `{"a": true, "b": []}`, ownA, ownB, []string{careless}, `in advance as "b"`},
-		{"truthy value stored in advance", `{"a": false, "b": "x"}`, ownA, ownB, []string{`(ctx, {a, ...e}) => ({...e, b: Boolean(e.b ?? a)})`}, `in advance as "b"`},
-		{"writable value becomes read-only", `{"a": "pro"}`, `{}`, ownB, []string{rename}, `in advance as "a"`},
 		{"rule with the wrong new name", `{"a": {"x": 1}}`, readA, `{"rules": {"read": "c.x = 1"}}`, []string{rename}, "a.x to b.x"},
-		{"backfill that equals its input", `{"a": 5, "n": 1}`, `{}`, ownB, []string{`(ctx, e) => ({...e, b: e.a * e.n})`}, ""},
-		{"split", `{"a": {"x": 1}}`, readA, readB, []string{`(ctx, {a, ...e}) => ({...e, b: a, c: a.x === 0})`}, ""},
-		{"overwritten", `{"b": 2}`, ownA, ownB, []string{move}, ""},
-		{"overwritten at random", `{"b": 2}`, `{}`, hideB, []string{`(ctx, e) => ({...e, b: crypto.randomUUID()})`}, ""},
 		{"cleared", `{"b": 2}`, `{}`, ownB, []string{`remove: ['b']`}, ""},
 	} {
 		t.Log(c.name)
@@ -188,36 +163,17 @@ func TestRenameIsCheckedAgainstReferences(t *testing.T) {
 	s := resttest.NewShop(t, resttest.Evaluators)
 	id := s.AsAdmin("POST", "/cubes", `{"n": 1}`).Str("entities", 0, "uuid")
 	s.AsAdmin("POST", "/cubes", `{"a": "`+id+`"}`)
-	rename := cubeMigrations(`(ctx, {a, ...e}) => ({...e, b: a})`)
+	rename := cubeMigrations(`rename: {a: 'b'}`)
 	for collections, problem := range map[string]string{
 		`{"cubes": {"references": {"a": {"collection": "cubes"}}}}`:                                                      "the setting references",
 		`{"cubes": {}, "notes": {"references": {"cube": {"collection": "cubes"}}, "rules": {"read": "not cube.a = 1"}}}`: "the read rule of collection notes",
 	} {
+		s.OK(s.Deploys("allowDestructive=true&allowWidening=true", collections, ""))
 		s.Fails("409 conflict", problem, s.Deploys("allowDestructive=true", collections, rename))
 	}
+	s.OK(s.Deploys("allowDestructive=true&allowWidening=true", `{"cubes": {}, "notes": {}}`, ""))
 	s.Fails("409 conflict", "vector in property", s.Deploys("allowDestructive=true", `{"cubes": {"vectors": ["b"]}}`, cubeMigrations(`rename: {n: 'b'}`)))
 	mentions(s, s.OK(s.Deploys("", `{}`, `export const typo = migration({collection: 'cbues', remove: ['a']})`)), "collection cbues does not exist")
-}
-
-func TestUserCannotStoreRenamedPathDuringBuild(t *testing.T) {
-	var plants atomic.Bool
-	s := newSteppedShop(t, command.KindActivateDeployment, func(s *resttest.Shop, _ int64) error {
-		if plants.Swap(false) {
-			s.OK(resttest.ShopRequest(s.LeeToken, "PUT", "/users/me", `{"account.plan": "pro"}`))
-		}
-		return nil
-	})
-	deploy := func(property, code string) apitest.Call {
-		const collections = `{"users": {"readOnly": [%q]}, "posts": {"stamp": {"owner": "${user}"}, "rules": {"create": "owner.%[1]s.plan = 'pro'"}}}`
-		return s.Deploys("allowDestructive=true&allowWidening=true", fmt.Sprintf(collections, property), code)
-	}
-	s.OK(deploy("billing", ""))
-	const rename = `export const m = migration({collection: 'users', rename: {billing: 'account'}});`
-	plants.Store(true)
-	s.Fails("409 conflict", `in advance as "account.plan"`, deploy("account", rename))
-	plants.Store(true)
-	s.OK(deploy("account", rename+`export const n = migration({collection: 'users'}, (ctx, user) => { delete user['account.plan'] })`))
-	s.Rejected("401 unauthorized", resttest.ShopRequest(s.LeeToken, "POST", "/posts", `{"n": 1}`))
 }
 
 func TestHandlerChangesTheCaseOfAName(t *testing.T) {

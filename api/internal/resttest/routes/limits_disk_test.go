@@ -119,7 +119,7 @@ func TestGuestLimit(t *testing.T) {
 	const config = "/management/orgs/acme/apps/shop/config"
 	guest := &apitest.Rest{T: t, Server: w.Server}
 	guest.OK("POST", "/devices", paddedObject(20_000)) // The sandbox has no limit.
-	w.Must("PUT", config+"?allowDestructive=true", w.Admin, `{"version":1,"access":"owner"}`)
+	w.Must("PUT", config+"?allowDestructive=true", w.Admin, `{"version":1,"access":"owner","collections":{"users":{"writable":["*"]}},"autoCreateCollections":true}`)
 	guest.App = "/acme/shop"
 	admin, device := guest.As(w.Admin), "/devices/"+entity.NewID().String()
 	tooLarge := func(method, path, body string) { t.Helper(); guest.Fails(method, path, body, 413, "entity_too_large") }

@@ -194,7 +194,7 @@ func TestProtectedGroupNameDoesNotFollowItsPath(t *testing.T) {
 	s := newRulesFixture(t, ownNotes)
 	s.admin.OK("POST", "/groups", `{"path":"staff","name":"staff"}`)
 	for _, settings := range []string{`{"readOnly":["name"]}`, `{"readOnly":[],"immutable":["name"]}`} {
-		s.admin.OK("PUT", "/groups/_settings", settings)
+		s.admin.OK("PUT", "/groups/_settings?allowDestructive=true&allowWidening=true", settings)
 		if got := s.ana.OK("PUT", "/groups/staff", `{"path":"crew"}`).Entity()["name"]; got != "staff" {
 			t.Errorf("with %s, a user changed the name to %v", settings, got)
 		}

@@ -122,9 +122,9 @@ func TestRulesFailClosedInOwnerApplication(t *testing.T) {
 
 	// A built-in collection is protected by permissions until it has a rule.
 	check(admin.OK("PUT", "/users/_settings", `{"rules":{"read":"true"}}`), "true", "false", "false", "false")
-	user.Fails("PUT", "/users/me", `{"n":1}`, 401, "unauthorized")
+	user.Fails("PUT", "/users/me", `{"name":"a"}`, 401, "unauthorized")
 	admin.OK("PUT", "/users/_settings", `{"rules":null}`)
-	user.OK("PUT", "/users/me", `{"n":1}`)
+	user.OK("PUT", "/users/me", `{"name":"a"}`)
 }
 
 func TestUsersCannotChooseTimesInOwnerApplication(t *testing.T) {

@@ -17,6 +17,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/identity"
 	"github.com/trellisdb/trellis/internal/legacyhash"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -76,6 +77,7 @@ func (s *Accounts) VerifySecret(ctx context.Context, app entity.AppID, who strin
 		return nil, false, err
 	}
 	var found directory.Account // The zero Account matches no secret.
+	who = identity.Canonical(who)
 	if a != nil {
 		found, who = *a, a.ID.String() // Throttle by UUID so that the username and email address share one limit.
 	}

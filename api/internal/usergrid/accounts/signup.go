@@ -82,7 +82,8 @@ func (c *Call) GuestsCanSignUp() (bool, error) {
 // in which case the server must not add it.
 func Declares(m *entity.Model, property string) bool {
 	_, hasDefault := jsontext.Find([]byte(m.Defaults), property)
-	return hasDefault || casefold.Contains(m.ReadOnly, property) || casefold.Contains(m.Hidden, property)
+	isProtected := casefold.Contains(m.ReadOnly, property) || casefold.Contains(m.Hidden, property)
+	return hasDefault || isProtected || model.IsTrusted(m, casefold.String(property))
 }
 
 // maxProfile is the maximum size of the profile in a release or an upgrade, in bytes.
@@ -107,6 +108,9 @@ func (c *Call) ParseProfile(text []byte) (fields directory.Fields, username stri
 	}
 	doc, err := document.NormalizeStrict(schema.User.Type(), text, document.ForCreate, c.Now())
 	if err != nil {
+		return nil, "", err
+	}
+	if err := c.Accounts.RespellNames(c.Req, doc); err != nil {
 		return nil, "", err
 	}
 	username, _ = doc.Text("username")

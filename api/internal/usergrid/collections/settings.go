@@ -403,7 +403,7 @@ type Deployer interface {
 type Confirmation struct {
 	Destructive bool // whether protections may be removed, and entities may become invalid
 	Widening    bool // whether users or guests may gain access to stored entities
-	isExplicit  bool // whether the request is strict or has one of the parameters
+	IsExplicit  bool // whether the request is strict or has one of the parameters
 }
 
 // UseDeployer makes updates of settings deployments. It must be called before the first request.
@@ -446,6 +446,12 @@ func checkChange(c *entities.Call, v *storage.View, change *command.CollectionCh
 
 // deploySettings checks and applies a settings update. It returns the warnings of the [Deployer].
 func (h *Handlers) deploySettings(c *entities.Call, change *command.CollectionChange) (warnings []string, err error) {
+	if change.Changed&command.ModelWritable != 0 && !change.Model.HasWritable && entity.HasAllowList(c.Type.Collection) {
+		change.Model.HasWritable, err = c.IsOwnerApplication() // null selects the default.
+		if err != nil {
+			return nil, err
+		}
+	}
 	err = c.ReadLatest(func(v *storage.View) error { return checkChange(c, v, change) })
 	if err != nil {
 		return nil, err
@@ -456,7 +462,7 @@ func (h *Handlers) deploySettings(c *entities.Call, change *command.CollectionCh
 	}
 	if h.deployer != nil {
 		// A request that needs no confirmation must not rewrite stored entities.
-		change.ConvertTimes = confirmed.isExplicit && change.Settings.Schema != nil
+		change.ConvertTimes = confirmed.IsExplicit && change.Settings.Schema != nil
 		return h.deployer.DeploySettings(c, change, confirmed)
 	}
 	_, err = c.Propose(command.Configure{Collections: []command.CollectionChange{*change}})
@@ -470,7 +476,7 @@ func readConfirmation(req *wire.Request) (Confirmation, error) {
 	destructive, destructiveErr := req.BoolQuery("allowDestructive")
 	widening, wideningErr := req.BoolQuery("allowWidening")
 	isExplicit := strict || req.HasQuery("allowDestructive") || req.HasQuery("allowWidening")
-	confirmed := Confirmation{Destructive: destructive || !isExplicit, Widening: widening || !isExplicit, isExplicit: isExplicit}
+	confirmed := Confirmation{Destructive: destructive || !isExplicit, Widening: widening || !isExplicit, IsExplicit: isExplicit}
 	return confirmed, cmp.Or(strictErr, destructiveErr, wideningErr)
 }
 

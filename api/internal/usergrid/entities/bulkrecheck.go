@@ -281,7 +281,7 @@ func (w *conditionalWriter) checkProtected(v *storage.View, ch *Change) error {
 	if !allowed {
 		return nil
 	}
-	return compiled.WithModel(w.call.Req, &settings, len(ch.Entity.JSON)+len(ch.Patch), func(m *model.Model) error {
+	return compiled.WithModel(w.call.Req, w.call.Type.Collection, &settings, len(ch.Entity.JSON)+len(ch.Patch), func(m *model.Model) error {
 		meter := work.NewMeter(command.DefaultBudget)
 		_, err := m.CheckPatch(meter, ch.Entity.JSON, ch.Patch, w.call.Viewer().Mask(&settings).For(ch.Entity.ID))
 		if meter.Exceeded() { // The state machine has the same limit, so this check did not cause the denial.

@@ -144,6 +144,9 @@ func (h *Handlers) createOrganization(c *route.Call) (*wire.Response, error) {
 	if a.Err != nil {
 		return nil, a.Err
 	}
+	if err := c.Directory.Respell(c.Req.Context(), entity.Management, &email); err != nil {
+		return nil, err
+	}
 	if err := checkOrganizationName(name); err != nil {
 		return nil, err
 	}

@@ -128,7 +128,7 @@ func serveUpgrade(c *accounts.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	args := wire.Args{Req: c.Req}
-	u := account.Profile{Email: args.Get("email"), Username: args.Get("username")}
+	u := account.Profile{Email: c.Name(&args, "email"), Username: c.Name(&args, "username")}
 	password := args.Exact("password")
 	switch {
 	case args.Err != nil:

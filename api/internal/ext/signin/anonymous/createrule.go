@@ -28,7 +28,7 @@ func checkCreateRule(c *accounts.Call, a *directory.Account, patch []byte) error
 		if err != nil {
 			return err
 		}
-		return compiled.WithModel(c.Req, &settings, len(patch), func(m *model.Model) error {
+		return compiled.WithModel(c.Req, accounts.UserRealm.Rules.Collection, &settings, len(patch), func(m *model.Model) error {
 			_, err := m.CheckCreate(nil, patch)
 			return err
 		})

@@ -114,6 +114,9 @@ func (s *service) send(c *accounts.Call, address string, to accounts.Destination
 	if err := checkEnabled(c); err != nil {
 		return "", err
 	}
+	if err := c.Directory.Respell(c.Req.Context(), c.AppNumber(), &address); err != nil {
+		return "", err
+	}
 	if len(address) > 254 || !auth.IsPlausibleEmail(address) {
 		return "", fault.New(fault.IllegalArgument, "email must be an email address").WithProperty("email")
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/emailaddress"
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/identity"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -54,6 +55,9 @@ func findOrCreateExternalUser(c *accounts.Call, p *ExternalIdentity) (*directory
 		return nil, nil, fault.Wrap(err, fault.InvalidRequest, "invalid user")
 	}
 	email := p.Email
+	if identity.HasInvisible(email) { // It must not find, or look like, the address of another mailbox.
+		email = ""
+	}
 	for attempt := range 3 { // Another request may create the user, or take its address, name or UUID.
 		u, err := linkedUser(c, p)
 		if err != nil {

@@ -19,7 +19,7 @@ type handlers struct {
 // task that revokes Apple's grants. Other extensions use the result to check, export and import the
 // providers of applications.
 func Install(h *ext.Host, cfg Config) Settings {
-	s := &handlers{Settings: Settings{Accounts: h.Accounts, client: cfg.Client, saves: new(saveListener)}, services: cfg.Services}
+	s := &handlers{Settings: Settings{Accounts: h.Accounts, client: cfg.Client}, services: cfg.Services}
 	s.protocol = func() uint32 { return h.Node.Protocol() }
 	s.grace = cmp.Or(cfg.Revocation.Grace, defaultGrace)
 	h.AddTasks(newRevoker(h, cfg).task())

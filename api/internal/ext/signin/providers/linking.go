@@ -7,6 +7,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
+	"github.com/trellisdb/trellis/internal/identity"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -31,6 +32,9 @@ func trustsEmail(p *ExternalIdentity, trustedIssuers []string) bool {
 // identify completes an identity that the provider with the given name has authenticated.
 func identify(c *accounts.Call, p *ExternalIdentity, name string, s *Service) error {
 	settings, err := c.ApplicationSignIn()
+	if err == nil && !identity.HasInvisible(p.Email) { // The provider has verified exactly that mailbox.
+		err = c.Directory.Respell(c.Req.Context(), c.AppNumber(), &p.Email)
+	}
 	p.Service = s.Name
 	p.Username = s.Prefix + p.ID
 	p.Issuer = s.Issuer

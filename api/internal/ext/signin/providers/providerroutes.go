@@ -52,9 +52,6 @@ func (h *handlers) setProvider(c *route.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if h.saves.notify != nil {
-		h.saves.notify(c.Req.Context(), c.App.ID, name)
-	}
 	c.Req.Audit.Detail = name
 	return wire.Management("post signin provider configuration").Field("status", "ok").Field("data", map[string]*Provider{name: parsed}), nil
 }

@@ -28,19 +28,9 @@ var providerSecrets = []string{"client_secret", "app_secret", "private_key"}
 // providers. [Install] returns the server's value. For an export, only Accounts must be set.
 type Settings struct {
 	Accounts *accounts.Accounts
-	client   Client // nil if applications cannot use their own providers
-	saves    *saveListener
+	client   Client        // nil if applications cannot use their own providers
 	protocol func() uint32 // returns the protocol version of the cluster
 }
-
-// saveListener holds the argument of [Settings.OnSave] for all copies of the settings.
-type saveListener struct {
-	notify func(ctx context.Context, app entity.ID, name string)
-}
-
-// OnSave sets the function that is called after a request has stored a provider. It must be called
-// on the result of [Install], before the first request.
-func (s Settings) OnSave(f func(ctx context.Context, app entity.ID, name string)) { s.saves.notify = f }
 
 // Carried returns an application's settings for an export: its properties, rate limits and identity
 // providers. Provider secrets are included only if secrets is true.

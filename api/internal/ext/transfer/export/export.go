@@ -235,6 +235,9 @@ func (e *exporter) collection(c *storage.Collection) error {
 		return err
 	}
 	line.Settings = Settings(c.Name, &s)
+	if entity.HasAllowList(c.Name) && c.Count == 0 && line.Settings == nil { // The access mode has created it.
+		return nil
+	}
 	e.writer.Collection(line)
 	return e.writer.Err()
 }

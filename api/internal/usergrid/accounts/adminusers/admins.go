@@ -61,7 +61,7 @@ func serveCreateAdmin(c *accounts.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	a := wire.Args{Req: c.Req}
-	email := a.Get("email")
+	email := c.Name(&a, "email")
 	password := a.Exact("password")
 	if a.Err != nil {
 		return nil, a.Err
@@ -117,7 +117,7 @@ var adminFields = []string{"username", "name", "email", "activated", "confirmed"
 func Applicant(c *accounts.Call, email, password string, active bool, exclude ...string) (*command.NewEntity, *directory.Account, error) {
 	a := wire.Args{Req: c.Req}
 	admin := &directory.Account{
-		App: entity.Management, Username: accounts.FirstNonBlank(a.Get("username"), email), Name: accounts.FirstNonBlank(a.Get("name"), email), Email: email, DeliveryEmail: email,
+		App: entity.Management, Username: accounts.FirstNonBlank(c.Name(&a, "username"), email), Name: accounts.FirstNonBlank(a.Get("name"), email), Email: email, DeliveryEmail: email,
 		Activated: active,
 	}
 	if a.Err != nil {
@@ -160,9 +160,9 @@ func customProperties(c *accounts.Call, exclude []string) (map[string]json.RawMe
 // serveUpdateAdmin handles a PUT request that updates an admin user.
 func serveUpdateAdmin(c *accounts.Call) (*wire.Response, error) {
 	a := wire.Args{Req: c.Req}
-	username := a.Get("username")
+	username := c.Name(&a, "username")
 	name := a.Get("name")
-	email := a.Get("email")
+	email := c.Name(&a, "email")
 	old := a.Exact("oldpassword")
 	next := a.Exact("newpassword")
 	password := a.Exact("password")

@@ -54,6 +54,9 @@ func addOrInvite(c *accounts.Call, who string, hasConsent bool) (invited bool, e
 		return false, join(c, false)
 	}
 	who = strings.TrimSpace(who)
+	if err := c.Directory.Respell(c.Req.Context(), entity.Management, &who); err != nil {
+		return false, err
+	}
 	invitee, to := c.Admin.ID, c.Admin.DeliveryEmail
 	if auth.IsPlausibleEmail(who) {
 		invitee, to = directory.AddressID(who), who

@@ -53,7 +53,7 @@ func serveShowMember(c *accounts.Call) (*wire.Response, error) {
 // user who has the given email address.
 func serveInvite(c *accounts.Call) (*wire.Response, error) {
 	a := wire.Args{Req: c.Req}
-	email := a.Get("email")
+	email := c.Name(&a, "email")
 	password := a.Exact("password")
 	existing := true
 	if text := a.Get("invite"); text != "" {

@@ -15,6 +15,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/passwords"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/identity"
 	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/account/stored"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -115,6 +116,9 @@ var statusProperties = []string{"activated", "confirmed", "disabled", "deactivat
 func newUser(s *accounts.Accounts, c *entities.Call, doc *document.Document, item *command.NewEntity) error {
 	if c.Req.Principal.IsLimitedKey() {
 		return emailaddress.LimitedKeyError("create users")
+	}
+	if err := s.RespellNames(c.Req, doc); err != nil {
+		return err
 	}
 	if err := checkIdentifiers(c, doc); err != nil {
 		return err
@@ -246,6 +250,9 @@ func activationCommands(s *accounts.Accounts, c *entities.Call, create *command.
 // updateUser validates and adjusts doc, the body of a PUT request for a user. t identifies the
 // user, and is nil for an update by query.
 func updateUser(s *accounts.Accounts, c *entities.Call, doc *document.Document, t *command.Target) error {
+	if err := s.RespellNames(c.Req, doc); err != nil {
+		return err
+	}
 	if err := rejectSecretChange(s, c, doc, t); err != nil {
 		return err
 	}
@@ -357,13 +364,15 @@ func gravatar(email string) string {
 // aliases returns the unique properties by which to look up a user: the username, the email address
 // or both. The query parameter "force" restricts the lookup to one of them.
 func aliases(c *entities.Call, name string) []command.Alias {
-	switch c.Req.Query("force") {
-	case "email":
-		return []command.Alias{{Property: "email", Value: name}}
-	case "name":
-		return []command.Alias{{Property: "username", Value: name}}
+	property := map[string]string{"email": "email", "name": "username"}[c.Req.Query("force")]
+	if property == "" {
+		return directory.Names(name)
 	}
-	return directory.Names(name)
+	var list []command.Alias
+	for _, spelling := range identity.Spellings(name) {
+		list = append(list, command.Alias{Property: property, Value: spelling})
+	}
+	return list
 }
 
 // servePassword handles PUT and POST requests that change an application user's password. All

@@ -33,7 +33,7 @@ func serveResetForm(c *accounts.Call) (*wire.Response, error) {
 // serveRequestReset sends a password reset link to an admin user or application user.
 func serveRequestReset(c *accounts.Call) (*wire.Response, error) {
 	a := wire.Args{Req: c.Req}
-	who := a.Get("email")
+	who := c.Name(&a, "email")
 	json, err := c.FormWantsJSON()
 	if err := errors.Join(a.Err, err); err != nil {
 		return nil, err
