@@ -836,6 +836,8 @@ declare interface ImportOptions {
     allowRecreate?: boolean;
     /** With `key`, lets a row overwrite a change that is later than its column `modified`. */
     allowStale?: boolean;
+    /** Lets rows create users or groups with properties that users cannot write. */
+    allowWidening?: boolean;
     encoding?: string;
     separator?: string;
     decimal?: '.' | ',';
@@ -1643,6 +1645,10 @@ declare interface NewOrganization {
 declare interface CollectionSettings {
     /** The properties that users cannot set, change or remove. */
     readOnly?: string[] | null;
+    /** For `users` and `groups`, the custom properties that users can write, or `['*']`. */
+    writable?: string[] | null;
+    /** Like `writable`, for properties that rules may read although users choose their values. */
+    choices?: string[] | null;
     /** The properties that users can set only when they create an entity. */
     immutable?: string[] | null;
     /** The properties that users can neither read nor write. */

@@ -13,6 +13,8 @@ import (
 	"unicode/utf8"
 
 	"golang.org/x/net/idna"
+	"golang.org/x/text/cases"
+	"golang.org/x/text/language"
 	"golang.org/x/text/unicode/norm"
 	"golang.org/x/text/width"
 
@@ -32,10 +34,10 @@ func Canonical(name string) string {
 	if isPlain(name) {
 		return name
 	}
-	name = strings.TrimSpace(removeInvisible(name))
 	if !strings.Contains(name, "@") {
 		name = width.Fold.String(name)
 	}
+	name = strings.TrimSpace(removeInvisible(name))
 	return convertDomain(norm.NFC.String(name), domains.ToUnicode)
 }
 
@@ -51,7 +53,12 @@ func Spellings(name string) []string {
 	}
 	canonical := Canonical(name)
 	decomposed := norm.NFD.String(canonical)
-	return distinct(name, canonical, decomposed, ASCIIDomain(canonical), ASCIIDomain(decomposed))
+	all := []string{name, canonical, decomposed, ASCIIDomain(canonical), ASCIIDomain(decomposed)}
+	if strings.ContainsAny(canonical, "Σσς") { // Case folding distinguishes the two lowercase forms.
+		medial := strings.ReplaceAll(canonical, "ς", "σ")
+		all = append(all, medial, cases.Lower(language.Greek).String(cases.Upper(language.Und).String(medial)))
+	}
+	return distinct(all...)
 }
 
 // ASCIIDomain returns an address with its domain in the form that every mail server accepts.
@@ -79,7 +86,7 @@ func convertDomain(address string, convert func(string) (string, error)) string 
 	if at < 0 || isPlain(address[at:]) {
 		return address
 	}
-	domain, err := convert(address[at+1:])
+	domain, err := convert(casefold.String(address[at+1:])) // Emails are sent to the folded form.
 	if err != nil {
 		return address
 	}
@@ -98,14 +105,17 @@ func isASCII(s string) bool {
 	return !strings.ContainsFunc(s, func(r rune) bool { return r >= utf8.RuneSelf })
 }
 
-// removeInvisible keeps a joiner after a character outside ASCII, because joiners are part of the
-// spelling in Persian, in Indic scripts and in emoji.
+// removeInvisible keeps a joiner where it is part of the spelling: in Persian, after an Indic virama
+// and in emoji.
 func removeInvisible(name string) string {
+	const virama = 9 // canonical combining class
 	var previous rune
 	return strings.Map(func(r rune) rune {
-		isJoiner := unicode.Is(unicode.Join_Control, r) && previous >= utf8.RuneSelf && !unicode.In(previous, unicode.Latin, unicode.Join_Control)
-		if !isJoiner && unicode.In(r, unicode.Cf, unicode.Other_Default_Ignorable_Code_Point) {
-			return -1
+		if unicode.In(r, unicode.Cf, unicode.Variation_Selector, unicode.Other_Default_Ignorable_Code_Point) {
+			isJoinable := unicode.In(previous, unicode.Arabic, unicode.So) || norm.NFC.PropertiesString(string(previous)).CCC() == virama
+			if !isJoinable || !unicode.Is(unicode.Join_Control, r) {
+				return -1
+			}
 		}
 		previous = r
 		return r

@@ -15,6 +15,8 @@ func TestCanonical(t *testing.T) {
 		"Shop@XN--BCHER-KVA.example":     "Shop@b\u00fccher.example",
 		"shop@Bu\u0308cher.example":      "shop@b\u00fccher.example",
 		"shop@stra\u00dfe.example":       "shop@stra\u00dfe.example",
+		"user\uff11\u200d\ufe0f":         "user1",
+		"\u044f\u200d":                   "\u044f",
 		"xn--bcher-kva":                  "xn--bcher-kva",
 		"a@xn--!.example":                "a@xn--!.example",
 		"\u0645\u06cc\u200c\u0631\u0648": "\u0645\u06cc\u200c\u0631\u0648",

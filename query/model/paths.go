@@ -84,7 +84,7 @@ type pathNode struct {
 	builtIn     bool // whether other spellings are corrected instead of rejected
 	allowsArray bool // whether this is a list of references, or a branch of the schema has the type "array"
 	isTime      bool // whether a branch of the schema has the format "date-time"
-	isMap       bool // whether a branch of the schema explicitly allows members that it does not name
+	allowsAny   bool // whether a branch of the schema explicitly allows members that it does not name
 	// Only [checkNestedPaths] and [timeCheck] use the following fields.
 	allowsObject bool // whether a branch of the schema has the type "object"
 	hasItems     bool // whether a branch of the schema describes the elements of an array

@@ -222,7 +222,7 @@ func (n *pathNode) addShape(object map[string]any, sealed bool) {
 	n.hasItems = n.hasItems || object["items"] != nil
 	allows := func(keyword string) bool { return object[keyword] != nil && object[keyword] != false }
 	evaluatesOthers := allows("additionalProperties") || allows("unevaluatedProperties")
-	n.isMap = n.isMap || evaluatesOthers || object["patternProperties"] != nil
+	n.allowsAny = n.allowsAny || evaluatesOthers || object["patternProperties"] != nil
 	forbidsOthers := object["additionalProperties"] == false || (sealed && !evaluatesOthers)
 	describesObject := hasType("object") || object["properties"] != nil
 	if forbidsOthers && object["patternProperties"] == nil {

@@ -41,8 +41,11 @@ func CheckTrusted(names []string, lookup SettingsLookup) error {
 			return err
 		case isBuiltInProperty(name):
 			return illegal("${user.%.100s} must not be a built-in property; use ${user}, or a custom property that is readOnly or hidden in collection users", name)
-		case s == nil || !IsCallerProperty(&s.Model, name):
-			return illegal("${user.%.100s} must be readOnly, hidden or missing from the setting writable of collection users, because users could otherwise choose their own access; list it in the setting choices if they should", name)
+		case s != nil && IsCallerProperty(&s.Model, name):
+		case s != nil && s.Model.LimitsWrites():
+			return illegal("${user.%.100s} must not be writable in collection users, because users could then choose their own access; list it in the setting choices if they should", name)
+		default:
+			return illegal("${user.%.100s} must be readOnly or hidden in collection users, because users could otherwise choose their own access", name)
 		}
 	}
 	return nil

@@ -1,10 +1,6 @@
 package ql
 
-import (
-	"cmp"
-
-	"github.com/trellisdb/trellis/storage/entity"
-)
+import "github.com/trellisdb/trellis/storage/entity"
 
 // Query is a parsed query. Property names are case-folded (see casefold.String), except in the
 // projection, where they keep the client's spelling.
@@ -46,12 +42,7 @@ type Query struct {
 	// Misleading is the error for a condition that has valid syntax but cannot mean what its author
 	// expects, such as "not tags.0 = 1". The query fails with it if Exact is set.
 	Misleading error
-
-	spellings map[string]string // paths that are not written in their case-folded form
 }
-
-// Spelling returns a case-folded path of an [Query.Exact] query as its text spells it.
-func (q *Query) Spelling(path string) string { return cmp.Or(q.spellings[path], path) }
 
 // Column is a projected property, spelled as the client wrote it.
 type Column struct {

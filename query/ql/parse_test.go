@@ -266,7 +266,7 @@ func TestProjection(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := &Query{Columns: []Column{{Label: "T", Property: "Pub.City"}}, Labeled: true, IndexedOnly: true}
-	if diff := cmp.Diff(want, q, cmp.AllowUnexported(Query{})); diff != "" {
+	if diff := cmp.Diff(want, q); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
 	}
 }

@@ -65,7 +65,6 @@ func parse(text string, strict bool, production func(*parser) (*Query, error)) (
 			q.IndexedOnly = !exact
 			q.HasElement = p.hasElement
 			q.Misleading = p.misleading
-			q.spellings = p.spellings
 			return q, nil
 		}
 	}
@@ -107,8 +106,7 @@ type parser struct {
 	exact  bool // whether the input is known not to have Usergrid's leniency
 	// extended is true if the input has syntax that the rules of protocol 12 do not have.
 	extended   bool
-	misleading error             // see [Query.Misleading]
-	spellings  map[string]string // see [Query.Spelling]
+	misleading error // see [Query.Misleading]
 	// position is the most recent unquoted path that looks as if it selected an array element.
 	position token
 
@@ -684,7 +682,7 @@ func (p *parser) direction() bool { return !p.accept(tokAsc) && p.accept(tokDesc
 //	property = name | "asc" | "desc" | "contains" | "within" | "direct" .
 func (p *parser) property() (string, error) {
 	if p.tok.kind == tokQuoted {
-		return p.fold(unquote(p.take().text)), nil
+		return casefold.String(unquote(p.take().text)), nil
 	}
 	if !isProperty(p.tok.kind) {
 		return "", unexpected(p.tok)
@@ -692,20 +690,7 @@ func (p *parser) property() (string, error) {
 	if hasPosition(p.tok.text) {
 		p.position = p.tok
 	}
-	return p.fold(p.take().text), nil
-}
-
-// fold returns a case-folded path, and records its spelling for [Query.Spelling].
-func (p *parser) fold(path string) string {
-	folded := casefold.String(path)
-	if folded == path || !p.exact {
-		return folded
-	}
-	if p.spellings == nil {
-		p.spellings = map[string]string{}
-	}
-	p.spellings[folded] = path
-	return folded
+	return casefold.String(p.take().text), nil
 }
 
 // hasPosition reports whether a segment of a path consists of digits, as in "tags.0".

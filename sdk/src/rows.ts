@@ -11,6 +11,8 @@ export interface ImportOptions {
   allowRecreate?: boolean
   /** With `key`, lets a row overwrite a change that is later than its column `modified`. */
   allowStale?: boolean
+  /** Lets rows create users or groups with properties that users cannot write. */
+  allowWidening?: boolean
   encoding?: string
   separator?: string
   decimal?: '.' | ','

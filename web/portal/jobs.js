@@ -172,6 +172,7 @@ export function Import({ path, collection, settings, open, changed, close }) {
       key: key ? JSON.parse(key) : undefined,
       allowRecreate: elements.allowRecreate?.checked || undefined,
       allowStale: elements.allowStale?.checked || undefined,
+      allowWidening: elements.allowWidening?.checked || undefined,
       typed: elements.typed?.checked,
       encoding: elements.encoding?.value || undefined,
       separator: elements.separator?.value || undefined,
@@ -196,6 +197,7 @@ export function Import({ path, collection, settings, open, changed, close }) {
       <p>Invalid lines are skipped and listed here. Columns with reserved names, such as <code>type</code> and <code>created</code>, are renamed to <code>original_type</code> and so on. After the upload completes, you can leave this page; the import continues in the background.</p>
       <${Field} label="File (CSV, JSON, JSON Lines or GeoJSON)">
         <input type="file" name="file" required accept=".csv,.tsv,.txt,.json,.jsonl,.ndjson,.geojson" onChange=${(e) => setCSV(/\.([ct]sv|txt)$/i.test(e.target.value))} /><//>
+      ${/^(users|groups)$/.test(collection) && html`<p><label><input type="checkbox" name="allowWidening" /> Trust the values of properties that users cannot write</label></p>`}
       <${Field} label="Existing entities"><select name="key" value=${key} onChange=${(e) => setKey(e.target.value)}>
         <option value="">Do not update: each line is a new entity</option>
         ${importKeys(collection, settings).map((names) => html`<option value=${JSON.stringify(names)}>Update the entity with the same ${names.join(' and ')}</option>`)}</select><//>

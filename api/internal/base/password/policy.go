@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/identity"
 	"github.com/trellisdb/trellis/internal/setting"
 )
 
@@ -38,6 +39,7 @@ func DefaultPolicy() Policy { return setting.WithDefaults(Policy{MaxBytes: MaxBy
 // Check returns a PasswordPolicy error if password violates the policy. The message is intended for
 // the user and lists all unmet requirements.
 func (p Policy) Check(password string) error {
+	password = identity.Password(password)
 	var upper, digits, special int
 	for _, r := range password {
 		switch {

@@ -154,7 +154,8 @@ func (r *Request) writeError(buf *buffer, err error) {
 	p := toProblem(err)
 	r.failure = Failure{Status: p.status, Code: p.code, ID: p.id}
 	isGuest := r.Principal != nil && r.Principal.Kind == auth.Anonymous
-	if p.code == fault.Unauthorized && !p.oauth && isGuest {
+	lacksPermission := p.code == fault.Unauthorized && p.property == "" // No token permits a protected property.
+	if lacksPermission && !p.oauth && isGuest {
 		p.description += ": the request has no access token"
 	}
 	p.description = fault.Ellipsize(p.description, maxDescription)

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
+	"github.com/trellisdb/trellis/api/internal/ext/functions/spelling"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/model"
@@ -13,8 +14,14 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// actionKey is the context key of the deployment whose action has sent a request to ctx.app.
+// actionKey is the context key of the [*actionInput] of a request to ctx.app.
 type actionKey struct{}
+
+// actionInput is the undeclared input of the action or endpoint that has sent a request.
+type actionInput struct {
+	app   entity.AppID
+	input *spelling.Input
+}
 
 // actionProposer checks the properties that actions and endpoints write.
 type actionProposer struct {
@@ -24,9 +31,9 @@ type actionProposer struct {
 
 // Propose implements [cluster.Proposer].
 func (p actionProposer) Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
-	d, isAction := ctx.Value(actionKey{}).(*deployed)
-	if isAction && d.app == app {
-		err := p.check(ctx, d, cmd.Op)
+	sender, _ := ctx.Value(actionKey{}).(*actionInput)
+	if sender != nil && sender.input != nil && sender.app == app {
+		err := p.check(ctx, sender, cmd.Op)
 		if r, ok := errors.AsType[*hookRejection](err); ok {
 			f := &fault.Error{Code: fault.Rejected, Reason: r.reason, Message: r.message, Property: r.property}
 			return command.Outcome{Fault: f}, f
@@ -38,26 +45,26 @@ func (p actionProposer) Propose(ctx context.Context, app entity.AppID, cmd comma
 	return p.next.Propose(ctx, app, cmd)
 }
 
-func (p actionProposer) check(ctx context.Context, d *deployed, root command.Op) error {
+func (p actionProposer) check(ctx context.Context, sender *actionInput, root command.Op) error {
 	for op := range command.All(root) {
 		if _, isMutation := op.(command.Commit); isMutation { // It has checked its own writes.
 			return nil
 		}
 		collection, objects := writtenBy(op)
-		if err := p.checkObjects(ctx, d, collection, objects); err != nil {
+		if err := p.checkObjects(ctx, sender, collection, objects); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (p actionProposer) checkObjects(ctx context.Context, d *deployed, collection string, objects [][]byte) error {
-	paths := p.service.newStoredPaths(ctx, d.app, collection)
+func (p actionProposer) checkObjects(ctx context.Context, sender *actionInput, collection string, objects [][]byte) error {
+	paths := p.service.newStoredPaths(ctx, sender.app, collection)
 	defer paths.memory.Release()
 	for _, object := range objects {
-		err := paths.Compute(len(object), func() error { return d.checkWritten(collection, object, paths.get) })
+		err := paths.Compute(len(object), func() error { return sender.input.Check(object, paths.get) })
 		if err != nil {
-			return err
+			return rejectionOf(collection, err)
 		}
 	}
 	return nil

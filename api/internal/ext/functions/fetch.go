@@ -205,7 +205,14 @@ func opFetch(_ context.Context, r *run, payload string) (string, error) {
 	}
 	out.Headers = nil // If the payload repeats the name, the list keeps the capacity of the longest value.
 	id := l.fetches + l.appRequests
-	ctx, cancel := context.WithCancel(context.WithValue(l.ctx, actionKey{}, r.deployment))
+	sender := &actionInput{app: r.app.Number}
+	if out.App && len(out.Body) > 0 {
+		sender.input, err = r.undeclaredInput()
+		if err != nil {
+			return "", err
+		}
+	}
+	ctx, cancel := context.WithCancel(context.WithValue(l.ctx, actionKey{}, sender))
 	t := &transfer{run: r, id: id, toApp: out.App, size: len(payload) + cap(out.Body) + 8<<10, cancel: cancel, demand: make(chan struct{}, 1)}
 	l.requestBytes += t.size
 	l.pending[id] = t

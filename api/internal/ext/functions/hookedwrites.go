@@ -39,7 +39,7 @@ func (tx *transaction) hookOf(c *collection) *entity.Function {
 func (tx *transaction) runHook(ctx context.Context, c *collection, f *entity.Function, v *command.HookVersion) (result validation.HookResult, err error) {
 	r := tx.run
 	if tx.hooks == nil {
-		tx.hooks = &hookRunner{service: r.service, app: r.app, caller: r.caller}
+		tx.hooks = &hookRunner{service: r.service, app: r.app, caller: r.caller, isNested: true}
 	}
 	var cause error
 	if err := r.guest.Block(func() { result, cause, _ = tx.hooks.run(ctx, r.deployment, f, c.Name, v, tx.declared(c)) }); err != nil {

@@ -40,6 +40,7 @@ type hookRunner struct {
 	input   int           // size of all versions so far, in bytes
 	logged  int           // number of log records so far
 
+	isNested    bool // whether the hooks run for the writes of a mutation
 	isImport    bool // see [validation.HookCall.IsImport]
 	isExhausted bool // whether the runs have exceeded a limit of the whole request
 }

@@ -242,7 +242,7 @@ func opNextEntity(_ context.Context, r *run, _ string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	e.JSON, err = r.deployment.names.Load().Respell(e.JSON, r.tx.declared(c))
+	e.JSON, err = r.deployment.names.Load().Respell(e.JSON, r.tx.declared(c), nil)
 	if err != nil {
 		return "", err
 	}

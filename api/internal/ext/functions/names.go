@@ -1,15 +1,17 @@
 package functions
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
-	"sync"
+	"strings"
 
-	"github.com/trellisdb/trellis/api/internal/base/cluster"
-	"github.com/trellisdb/trellis/api/internal/base/compiled"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/ext/functions/spelling"
 	"github.com/trellisdb/trellis/api/internal/ext/validation"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
@@ -20,7 +22,6 @@ import (
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -29,41 +30,98 @@ import (
 // ambiguous is the reason of the Rejection for a [spelling.Conflict].
 const ambiguous = "ambiguous_property"
 
-// checkWritten returns a *hookRejection if the properties have another form of a name in the code.
-// A program of the deployment must have started.
-func (d *deployed) checkWritten(collection string, properties []byte, declared spelling.Declared) error {
-	err := d.names.Load().Check(properties, declared)
-	if c, ok := errors.AsType[*spelling.Conflict](err); ok {
-		const format = "%v in the application's code; send it in that form, or %s in the schema of collection %s"
-		return &hookRejection{ambiguous, fmt.Sprintf(format, c, c.Remedy, collection), fault.Truncate(c.Path, fault.MaxProperty)}
+// rejectionOf converts a [*spelling.Conflict] in a write to a *hookRejection, and returns any other
+// error unchanged.
+func rejectionOf(collection string, err error) error {
+	c, isConflict := errors.AsType[*spelling.Conflict](err)
+	if !isConflict {
+		return err
 	}
-	return err
+	message := fmt.Sprintf("property %.100q of the input must be declared in the schema of collection %s, because %s; "+
+		"queries could otherwise find values that the application's code has missed", c.Path, collection, c.Problem)
+	if c.Problem == spelling.Misspelled {
+		message = fmt.Sprintf("property %.100q must be spelled and nested as the settings of collection %s declare it", c.Path, collection)
+	}
+	return &hookRejection{ambiguous, message, fault.Truncate(c.Path, fault.MaxProperty)}
 }
 
-// checkNames rejects a write that a hook has accepted, if it stores another form of a name in the
-// code.
+// undeclaredInput returns the part of the run's input that it cannot store without a declaration.
+// Only the run's goroutine may call it.
+func (r *run) undeclaredInput() (_ *spelling.Input, err error) {
+	if r.isExamined {
+		return r.undeclared, nil
+	}
+	input := r.args
+	switch r.function.Kind {
+	case entity.FunctionMutation, entity.FunctionAction:
+	case entity.FunctionEndpoint:
+		input, err = endpointInput(r.args)
+	default:
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	r.undeclared, err = r.deployment.names.Load().InputOf(input, func() (*model.Paths, error) {
+		paths := model.SchemaPaths(r.function.Args)
+		return paths, r.guest.Charge(int64(paths.Size * model.BytesPerStep))
+	}, false)
+	r.isExamined = err == nil
+	return r.undeclared, err
+}
+
+// endpointInput returns a JSON object with the JSON body of a request, as text, and with the names in
+// its query and its form. The argument is a result of [requestFilter.describe].
+func endpointInput(described []byte) ([]byte, error) {
+	var request struct {
+		URL     string
+		Headers [][2]string
+		Body    []byte
+	}
+	if err := json.Unmarshal(described, &request); err != nil {
+		return nil, err
+	}
+	var input jsontext.Builder
+	_, form, _ := strings.Cut(request.URL, "?")
+	body := bytes.TrimLeft(request.Body, "\ufeff \t\r\n")
+	if bytes.HasPrefix(body, []byte("{")) || bytes.HasPrefix(body, []byte("[")) {
+		input.Name("body").Raw(model.Quote(string(body)))
+	}
+	for _, header := range request.Headers {
+		if header[0] == "content-type" && strings.Contains(strings.ToLower(header[1]), "form-urlencoded") {
+			form += "&" + string(body)
+			break
+		}
+	}
+	for pair := range strings.SplitSeq(form, "&") {
+		name, _, _ := strings.Cut(pair, "=")
+		input.Name(wire.DecodeParam(name)).Null()
+	}
+	for _, match := range partNames.FindAllSubmatch(body, -1) {
+		input.Name(string(match[1])).Null()
+	}
+	return input.Finish(), nil
+}
+
+// partNames matches the names of the parts of a multipart form.
+var partNames = regexp.MustCompile(`name="([^"\r\n]{1,512})"`)
+
+// checkNames rejects a write that a hook has accepted, if it stores an undeclared part of the input.
 func (h *hookRunner) checkNames(ctx context.Context, r *run, v *command.HookVersion, result *validation.HookResult) error {
-	if len(v.Entity) == 0 {
+	isFromCode := h.isNested || ctx.Value(actionKey{}) != nil // The code's own input has been checked.
+	if len(v.Entity) == 0 || isFromCode {
 		return nil
 	}
-	check := func(respell bool) error {
+	check := func(lenient bool) error {
 		return fairshare.BudgetOf(ctx).Compute(ctx, len(v.Entity)+len(v.Former), func() error {
-			written, err := changedBy(v, result.Patch)
-			if err == nil && respell {
-				written, err = r.deployment.names.Load().Respell(written, r.hooked)
-			}
-			if err != nil {
-				return err
-			}
-			return r.deployment.checkWritten(r.function.Collection, written, r.hooked)
+			return rejectionOf(r.function.Collection, r.checkHooked(v, result.Patch, lenient))
 		})
 	}
 	err := check(false)
 	if !errors.As(err, new(*hookRejection)) {
 		return err
 	}
-	// Administrators and Usergrid's clients may choose the case of a top-level name, because the hook
-	// has seen it in the code's spelling.
+	// Administrators and Usergrid's clients can use any form that the hook cannot have missed.
 	isOwned, ownedErr := h.service.parts.Directory.Owned(ctx, h.app.Application, h.app.Number)
 	if ownedErr != nil {
 		return ownedErr
@@ -80,40 +138,57 @@ func (h *hookRunner) checkNames(ctx context.Context, r *run, v *command.HookVers
 	return nil
 }
 
-// changedBy returns the top-level properties that a write and its hook's patch, if any, change.
-func changedBy(v *command.HookVersion, patch []byte) (written []byte, err error) {
-	written = v.Entity
+// checkHooked returns the [*spelling.Conflict] of a write and its hook's patch, which may be nil.
+func (r *run) checkHooked(v *command.HookVersion, patch []byte, lenient bool) (err error) {
+	names := r.deployment.names.Load()
+	sent := v.Entity
+	if len(v.Former) > 0 {
+		sent = difference(v.Former, sent)
+	}
+	if lenient { // The hook has seen these names in its own spelling.
+		sent, err = names.Respell(sent, r.hooked, nil)
+	}
+	if err != nil {
+		return err
+	}
+	input, err := names.InputOf(sent, r.hooked, lenient)
+	if err != nil || input == nil {
+		return err
+	}
 	if patch != nil {
-		written, err = new(jsontext.Merger).Merge(written, patch, nil)
+		sent, err = new(jsontext.Merger).Merge(sent, patch, nil)
 	}
-	if err == nil && len(v.Former) > 0 {
-		written = difference(v.Former, written)
+	if err != nil {
+		return err
 	}
-	return written, err
+	return input.Check(sent, r.hooked)
 }
 
-// checkResults returns a *hookRejection if a query has selected or sorted an entity by another form
-// of a path, which the code would see as absent.
-func (tx *transaction) checkResults(c *collection, q *ql.Query, result *entities.Result) error {
-	paths := slices.DeleteFunc(q.Properties(), cond.IsSystem)
-	if len(paths) == 0 {
-		return nil
+// checkInput returns a *hookRejection if an operation stores an undeclared part of the run's input.
+func (tx *transaction) checkInput(c *collection, root command.Op) error {
+	input, err := tx.run.undeclaredInput()
+	if err != nil || input == nil {
+		return err
 	}
-	for i, path := range paths {
-		paths[i] = q.Spelling(path)
-	}
-	names := spelling.OfPaths(paths)
-	for _, e := range result.Entities {
-		err := names.Check(e.JSON, tx.declared(c))
-		if conflict, ok := errors.AsType[*spelling.Conflict](err); ok {
-			const format = "the stored %v in the query; query it in the stored form, or %s in the schema of collection %s"
-			return &hookRejection{ambiguous, fmt.Sprintf(format, conflict, conflict.Remedy, c.Collection), ""}
-		}
-		if err != nil {
-			return err
+	for op := range command.All(root) {
+		_, objects := writtenBy(op)
+		for _, object := range objects {
+			if err := input.Check(object, tx.declared(c)); err != nil {
+				return rejectionOf(c.Collection, err)
+			}
 		}
 	}
 	return nil
+}
+
+// respellResults spells the top-level names that a query has read as the code reads them.
+func (tx *transaction) respellResults(c *collection, q *ql.Query, result *entities.Result) (err error) {
+	paths := slices.DeleteFunc(q.Properties(), cond.IsSystem)
+	for i := 0; i < len(result.Entities) && len(paths) > 0 && err == nil; i++ {
+		e := &result.Entities[i]
+		e.JSON, err = tx.run.deployment.names.Load().Respell(e.JSON, tx.declared(c), paths)
+	}
+	return err
 }
 
 // declared returns the declared paths of a collection in the transaction's view.
@@ -138,7 +213,7 @@ func (r *run) respelled(declared spelling.Declared) ([]byte, error) {
 			start = 1
 		}
 		end := start + jsontext.ValueEnd(m.Value[start:])
-		version, err := r.deployment.names.Load().Respell(m.Value[start:end], declared)
+		version, err := r.deployment.names.Load().Respell(m.Value[start:end], declared, nil)
 		if err != nil {
 			return nil, err
 		}
@@ -170,40 +245,3 @@ func (r *run) input() ([]byte, error) {
 	}
 	return r.args, nil
 }
-
-// storedPaths loads the current declared paths of a collection at most once. It implements
-// [compiled.ResourceBudget].
-type storedPaths struct {
-	ctx    context.Context
-	budget *fairshare.ResourceBudget
-	memory fairshare.Reservation // must be released after the last use
-	get    spelling.Declared
-}
-
-// newStoredPaths requires a context with a budget.
-func (s *Service) newStoredPaths(ctx context.Context, app entity.AppID, collection string) *storedPaths {
-	budget := fairshare.BudgetOf(ctx)
-	p := &storedPaths{ctx: ctx, budget: budget, memory: budget.Reservation(storage.FreeValueBytes)}
-	var paths *model.Paths
-	read := func(v *storage.View) error {
-		settings, _, err := storage.SettingsByName(v, app, collection)
-		if err != nil {
-			return err
-		}
-		paths, err = compiled.Paths(p, v, app, collection, &settings)
-		return err
-	}
-	p.get = sync.OnceValues(func() (_ *model.Paths, err error) {
-		pauseErr := budget.Pause(ctx, func() { err = cluster.Read(ctx, s.parts.Cluster, app, read) })
-		return paths, cmp.Or(pauseErr, err)
-	})
-	return p
-}
-
-// Compute implements [compiled.ResourceBudget].
-func (p *storedPaths) Compute(size int, f func() error) error {
-	return p.budget.Compute(p.ctx, size, f)
-}
-
-// Reserve implements [compiled.ResourceBudget].
-func (p *storedPaths) Reserve(n int) error { return p.memory.Grow(p.ctx, n) }

@@ -128,7 +128,7 @@ func (tx *transaction) read(_ context.Context, c *collection, in *request) ([]by
 		return nil, err
 	}
 	if in.Source != "connections" {
-		if err := tx.checkResults(c, req.Query, &result); err != nil {
+		if err := tx.respellResults(c, req.Query, &result); err != nil {
 			return nil, err
 		}
 	}

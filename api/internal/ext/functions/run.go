@@ -104,7 +104,9 @@ type run struct {
 	// endpoint is nil unless the function is an endpoint.
 	endpoint *endpointCall
 	// step is nil unless the function is a migration.
-	step *migrationStep
+	step       *migrationStep
+	undeclared *spelling.Input // valid if isExamined is set; see [run.undeclaredInput]
+	isExamined bool
 	// hooked is nil unless the function is a hook. It can block.
 	hooked spelling.Declared
 	// inputBytes is the size of the request body and the secrets that an action keeps.
@@ -154,6 +156,7 @@ func (r *run) refresh(ctx context.Context, v *storage.View) error {
 	if f == nil || f.Kind != r.function.Kind {
 		return tenantOverload{fault.New(fault.Overloaded, "function %s was replaced during the call; retry (nothing was written)", r.function.Name)}
 	}
+	r.isExamined = r.isExamined && d == r.deployment
 	r.deployment, r.function = d, f
 	return nil
 }

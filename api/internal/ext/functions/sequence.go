@@ -49,6 +49,9 @@ func (tx *transaction) check(ctx context.Context, c *collection, op command.Op, 
 	if err != nil {
 		return nil, err
 	}
+	if err := tx.checkInput(c, op); err != nil {
+		return nil, err
+	}
 	hook := tx.hookOf(c)
 	writer.Host = mutationHost{func(w *revision.Writer, former, next *entity.Entity) (bool, error) {
 		if hook == nil || (skipUnchanged && bytes.Equal(former.JSON, next.JSON)) {
@@ -70,13 +73,6 @@ func (tx *transaction) check(ctx context.Context, c *collection, op command.Op, 
 	}
 	if skipUnchanged && bytes.Equal(former.JSON, next.JSON) {
 		return &checkedWrite{next: former}, nil
-	}
-	written := next.JSON
-	if former != nil {
-		written = difference(former.JSON, written)
-	}
-	if err := tx.run.deployment.checkWritten(c.Collection, written, tx.declared(c)); err != nil {
-		return nil, err
 	}
 	if err := tx.advanceCounters(c, former, next); err != nil {
 		return nil, err

@@ -26,6 +26,7 @@ type importRequest struct {
 
 	AllowRecreate bool `json:"allowRecreate,omitempty" doc:"with key, let a row that has a uuid create an entity, which restores a deleted one"`
 	AllowStale    bool `json:"allowStale,omitempty" doc:"with key, let a row overwrite a change that is later than its column modified"`
+	AllowWidening bool `json:"allowWidening,omitempty" doc:"let rows create users or groups with properties that users cannot write"`
 }
 
 type exportRequest struct {

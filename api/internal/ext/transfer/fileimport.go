@@ -64,6 +64,9 @@ type fileImport struct {
 
 	AllowRecreate bool `json:"AllowRecreate,omitempty"` // whether a row with a UUID may create an entity
 	AllowStale    bool `json:"AllowStale,omitempty"`    // whether a row may overwrite a later change
+	AllowWidening bool `json:"AllowWidening,omitempty"` // whether new accounts may have trusted values
+
+	accounts *accountRows // set by each step
 }
 
 // warnExported reports the properties that are dropped from the rows that a server exported.
@@ -138,6 +141,10 @@ func (h *Handlers) StartFileImport(ctx context.Context, order JobRequest, body j
 	if err != nil {
 		return JobStatus{}, err
 	}
+	allowWidening, err := parseConsent(body, "allowWidening")
+	if err != nil {
+		return JobStatus{}, err
+	}
 	if err := h.read(ctx, app.Number, func(v *storage.View) error { return checkImportSize(v, app.Number, size) }); err != nil {
 		return JobStatus{}, err
 	}
@@ -150,7 +157,7 @@ func (h *Handlers) StartFileImport(ctx context.Context, order JobRequest, body j
 	task := command.NewTask{Kind: entity.TaskImportFile, Total: size, NotBefore: time.Now().Add(uploadIdleTimeout).UnixMilli()}
 	return h.startWithFile(ctx, order, app, job, task, &fileImport{
 		Application: app.ID, Collection: typ.Collection, Format: format, Typed: typed, Dialect: dialect, LastMigration: &latest,
-		Outline: outline, Key: key, AllowRecreate: allowRecreate, AllowStale: allowStale,
+		Outline: outline, Key: key, AllowRecreate: allowRecreate, AllowStale: allowStale, AllowWidening: allowWidening,
 	})
 }
 
@@ -317,6 +324,10 @@ func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host b
 			if declared, err = compiled.InitialPaths(f.view, f.app, typ.Collection); err != nil {
 				return s, err
 			}
+		}
+		body.accounts, err = h.newAccountRows(ctx, f.view, f.app, typ)
+		if err != nil {
+			return s, err
 		}
 		b, err := body.next(ctx, r, typ, declared, p)
 		if errors.Is(err, io.EOF) {
@@ -547,6 +558,10 @@ func (im *fileImport) addRow(p *planner, b *batch, typ *schema.Type, declared *m
 	if row.JSON == nil {
 		return nil
 	}
+	row.JSON, err = im.accounts.respelled(row.JSON)
+	if err != nil {
+		return err
+	}
 	if im.Key != nil {
 		return im.addKeyedRow(p, b, typ, row)
 	}
@@ -561,6 +576,9 @@ func (im *fileImport) addRow(p *planner, b *batch, typ *schema.Type, declared *m
 		var renamed bool
 		row.JSON, renamed = keepOriginals(row.JSON, declared)
 		im.Renamed = im.Renamed || renamed
+		if trusted := im.accounts.checkNew(row.JSON, im.AllowWidening); trusted != nil {
+			return trusted
+		}
 		switch typ.Grantee {
 		case schema.User:
 			row.JSON, err = newUser(typ, row.JSON)

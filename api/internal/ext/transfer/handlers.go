@@ -29,6 +29,8 @@ type Cluster interface {
 
 // Directory provides the role and secret operations that the handlers use.
 type Directory interface {
+	// Respell replaces a username or an address with the spelling that an account has or will have.
+	Respell(ctx context.Context, app entity.AppID, name *string) error
 	// SeedRoles creates the default roles of an application. Later calls have no effect.
 	SeedRoles(ctx context.Context, app auth.Application, number entity.AppID) error
 	// Seal encrypts a secret for storage, Reseal replaces its key, and Open decrypts it.

@@ -76,7 +76,7 @@ func parseConsent(body jsontext.Value, field string) (bool, error) {
 	if !isBool {
 		return false, fault.New(fault.IllegalArgument, "field %q must be true or false", field)
 	}
-	if isAllowed && body.Get("key") == nil {
+	if isAllowed && field != "allowWidening" && body.Get("key") == nil {
 		return false, fault.New(fault.IllegalArgument, `field %q requires the field "key"`, field)
 	}
 	return isAllowed, nil
@@ -194,6 +194,9 @@ func (im *fileImport) addKeyedRow(p *planner, b *batch, typ *schema.Type, row ro
 		item.CreateError = messageOf(err)
 	} else {
 		item.Create = created
+	}
+	if trusted := im.accounts.checkNew(object, im.AllowWidening); trusted != nil {
+		item.CreateError = trusted.Message
 	}
 	if hasUUID(row.JSON) && !im.AllowRecreate {
 		item.CreateError = errRecreates

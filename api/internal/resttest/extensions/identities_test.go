@@ -42,6 +42,11 @@ func TestSpellingsOfOneIdentity(t *testing.T) {
 		}
 	}
 	r.Fails("POST", "/users", `{"username":"\u200b"}`, 400, "illegal_argument")
+	wantContains(t, r.Request("POST", "/users", `{"username":"short","password":"e\u0301e\u0301"}`), "at least 4 characters", true)
+	for first, second := range map[string]string{"Νίκος": "ΝΊΚΟΣ", "ΣΊΣΥΦΟΣ": "Σίσυφος"} {
+		r.OK("POST", "/users", fmt.Sprintf(`{"username":%q}`, first))
+		r.Fails("POST", "/users", fmt.Sprintf(`{"username":%q}`, second), 400, duplicate)
+	}
 }
 
 func TestSpellingsOfOneAdministrator(t *testing.T) {
@@ -66,12 +71,12 @@ func TestAccountsWithEqualNamesKeepSigningIn(t *testing.T) {
 	for placeholder, name := range names {
 		ids[name] = apitest.UUIDOf(t, w.Must("POST", "/acme/source/users", w.Admin, `{"username":"`+placeholder+`","password":"s3same-pw"}`))
 	}
-	lines := resttest.WithoutHeaderAndTrailer(w.Export("source", w.Admin, "&credentials=true"))
+	lines := resttest.WithoutHeaderAndTrailer(w.Export("source", w.SuperToken, "&credentials=true"))
 	for placeholder, name := range names {
 		lines = strings.Replace(lines, `"`+placeholder+`"`, `"`+name+`"`, 1)
 	}
 	w.NewApp("old")
-	if totals := w.Load("old", w.Admin, lines, ""); totals.Failed > 0 {
+	if totals := w.Load("old", w.SuperToken, lines, "&credentials=true"); totals.Failed > 0 {
 		t.Fatal(totals)
 	}
 	server := *w.Server

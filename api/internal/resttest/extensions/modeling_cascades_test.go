@@ -150,6 +150,7 @@ func TestUsersAndGroupsHaveConstraints(t *testing.T) {
 	}
 	r := apitest.NewRest(t)
 	app := resttest.NewModeledApp(r, "staff", "")
+	app.OK("PUT", "/users/_settings", `{"writable":["phone"]}`)
 	ana, bo := app.SignUp("ana"), app.SignUp("bo")
 	ana.OK("PUT", "/users/me", `{"phone":"1"}`)
 	bo.OK("PUT", "/users/me", `{"phone":"1"}`)

@@ -21,7 +21,7 @@ func sendWithKey(m resttest.Member, method, path, body string) string {
 }
 
 func TestReplayedResponsesRevealNothingNew(t *testing.T) {
-	app := resttest.NewModeledApp(apitest.NewRest(t), "notes", `{"version":1,"access":"owner","teams":{},"collections":{"groups":{"writable":["a"]},
+	app := resttest.NewModeledApp(apitest.NewRest(t), "notes", `{"version":1,"access":"owner","teams":{},"collections":{"groups":{"writable":["a","plan"]},
 		"notes":{"rules":{"read":"true","update":"true","delete":"true"},"hidden":["secret"]}}}`)
 	ana, bo := app.SignUp("ana"), app.SignUp("bo")
 	team := resttest.UUIDOf(ana.Rest, "POST", "/_teams", `{"name":"Acme"}`)

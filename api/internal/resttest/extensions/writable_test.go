@@ -16,7 +16,7 @@ func TestUsersWriteOnlyListedProperties(t *testing.T) {
 	ana := app.SignUp("ana")
 	team := resttest.UUIDOf(ana.Rest, "POST", "/_teams", `{"name":"a"}`)
 	app.OK("POST", "/users/ana/permissions", `{"permission":"put:/users"}`)
-	app.OK("POST", "/reports", `{"name":"r"}`)
+	report := "/reports/" + resttest.UUIDOf(app.Rest, "POST", "/reports", `{"name":"r"}`)
 	for _, member := range []string{`"plan":"pro"`, `"PLAN":"pro"`, `"plan.x":1`} {
 		ana.Fails("PUT", "/users/me", "{"+member+"}", 401, "unauthorized")
 		ana.Fails("PUT", "/_teams/"+team, "{"+member+"}", 401, "unauthorized")
@@ -26,11 +26,11 @@ func TestUsersWriteOnlyListedProperties(t *testing.T) {
 		wantContains(t, denied, "setting writable", true)
 	}
 	ana.Fails("POST", "/_batch", `{"operations":[{"method":"PUT","path":"/users/me","add":{"credits":1}}]}`, 401, "unauthorized")
-	ana.Fails("GET", "/reports/r", "", 404, "entity_not_found")
+	ana.Fails("GET", report, "", 404, "service_resource_not_found")
 	app.As("").OK("POST", "/users", `{"username":"bo","email":"bo@example.org","password":"s3same-pw","name":"Bo","born":1990,"bio":"b"}`)
 
 	app.OK("PUT", "/users/ana", `{"plan":"pro"}`)
-	ana.OK("GET", "/reports/r", "")
+	ana.OK("GET", report, "")
 	ana.OK("PUT", "/users/me", `{"plan":"pro","bio":"a","theme":"dark","name":"Ana","picture":"p"}`)
 	ana.Fails("PUT", "/users/me", `{"plan":null}`, 401, "unauthorized")
 
@@ -67,6 +67,7 @@ func TestAccessModeSetsTheDefaultAllowList(t *testing.T) {
 
 func TestTrustingStoredValuesNeedsConfirmation(t *testing.T) {
 	const reason = "values that users may have chosen"
+	r := apitest.NewSharedRest(t)
 	for i, c := range [][2]string{
 		{`{"writable":["*"]}`, `{"writable":["bio"]}`},
 		{`{"writable":["*"]}`, `{"writable":["*"],"readOnly":["plan"]}`},
@@ -76,11 +77,11 @@ func TestTrustingStoredValuesNeedsConfirmation(t *testing.T) {
 		{`{"immutable":["plan"]}`, `{"immutable":null}`},
 	} {
 		for _, collection := range []string{"users", "groups"} {
-			app := resttest.NewModeledApp(apitest.NewSharedRest(t), fmt.Sprintf("trust%s%d", collection, i), "")
+			app := resttest.NewModeledApp(r, fmt.Sprintf("trust%s%d", collection, i), "")
 			path := "/" + collection + "/_settings"
 			app.OK("PUT", path, c[0])
 			app.Manage("PUT", "/config", accessConfig(fmt.Sprintf("%q:%s", collection, c[1])), 200) // It is empty.
-			app.OK("PUT", path, c[0])
+			app.Manage("PUT", "/config", accessConfig(fmt.Sprintf("%q:%s", collection, c[0])), 200)
 			app.OK("POST", "/"+collection, `{"username":"eve","path":"eve"}`)
 			wantContains(t, app.Fails("PUT", path, c[1], 409, "confirmation_required"), reason, true)
 			wantContains(t, app.Manage("PUT", "/config?allowWidening=true", accessConfig(fmt.Sprintf("%q:%s", collection, c[1])), 409), reason, true)
@@ -123,10 +124,20 @@ func TestImportedAccountsNeedConfirmation(t *testing.T) {
 	w.Must("POST", "/management/orgs/acme/apps", w.Admin, `{"name":"target","access":"owner"}`)
 	w.Must("POST", "/acme/target/users", w.Admin, `{"username":"ana"}`)
 	totals := w.Load("target", w.Admin, export, "")
-	if totals.Imported != 1 || !strings.Contains(totals.String(), `would trust the property "plan"`) {
+	if totals.Imported != 1 || !strings.Contains(totals.String(), "confirmation_required") {
 		t.Errorf("without confirmation: %s", totals)
 	}
 	if totals := w.Load("target", w.Admin, export, "&allowWidening=true"); totals.Imported != 1 || totals.Failed != 0 {
 		t.Errorf("with confirmation: %s", totals)
 	}
+}
+
+func TestRowsOfAccountsAreCheckedLikeOtherImports(t *testing.T) {
+	w := resttest.NewTransferEnv(t)
+	w.Must("PUT", "/acme/shop/users/_settings?allowDestructive=true", w.Admin, `{"writable":[]}`)
+	w.Must("POST", "/acme/shop/users", w.Admin, `{"username":"caf\u00e9"}`)
+	wantParts(t, importWith(w, "users", "csv", `"typed":true`, "username,plan\nana,pro\nbo,\ncafe\u0301,\n"), "1 created", "2 failed", "would trust", "duplicate")
+	const file = "username,plan\nana,pro\ncafe\u0301,pro\n"
+	wantParts(t, importWith(w, "users", "csv", `"key":"username"`, file), "0 created, 1 updated, 1 failed", "would trust")
+	wantParts(t, importWith(w, "users", "csv", `"key":"username","allowWidening":true`, file), "1 created", "0 failed")
 }

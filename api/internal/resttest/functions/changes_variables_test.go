@@ -82,7 +82,7 @@ func TestVariablesNeedProtectedProperties(t *testing.T) {
 			a.Errorf("unexpected warning: %s", resp.Body)
 		}
 		for rule, want := range map[string]string{
-			"${user.plan} = 1":    "must be readOnly",
+			"${user.plan} = 1":    "must not be writable",
 			"a = ${user.picture}": "built-in",
 		} {
 			wantBody(a.Rest, a.Request("PUT", "/notes/_settings", `{"rules":{"read":"`+rule+`"}}`), 400, want)

@@ -55,28 +55,39 @@ export const hook = before('hooked', ({ entity }) => ({ seen: describe(entity) }
 	s.Returns(want, resttest.FunctionCall(s.AdminToken, "read", input))
 	mentions(s, s.AsAdmin("POST", "/hooked", input), want)
 
-	rejected := s.Fails(resttest.Rejected, `"additionalProperties"`, resttest.FunctionCall(s.AdminToken, "store", input))
+	rejected := s.Fails(resttest.Rejected, "must be declared in the schema of collection maps", resttest.FunctionCall(s.AdminToken, "store", input))
 	if rejected.Str("reason") != "ambiguous_property" || rejected.Str("property") != "map.Ab" {
 		t.Error(rejected.Text)
 	}
-	s.AsAdmin("PUT", "/maps/_settings", `{"schema":{"properties":{"map":{"additionalProperties":{"type":"number"}}}}}`)
+	s.AsAdmin("PUT", "/maps/_settings", `{"schema":{"properties":{"map":{"additionalProperties":{"type":"number"}},"list":{"type":"array"}}}}`)
 	s.OK(resttest.FunctionCall(s.AdminToken, "store", input))
 	s.Returns(want, resttest.FunctionCall(s.AdminToken, "stored", "{}"))
 }
 
-func TestCodeThatReliedOnAnotherSpellingGetsAnError(t *testing.T) {
+func TestCodeThatReadsAnotherSpelling(t *testing.T) {
 	s := resttest.NewShop(t, js(`
+const Fields = { TITLE: 'title' }
 export const echo = query((ctx, { title }) => title)
-export const list = query(async (ctx) => (await ctx.collection('posts').find~title = 'a'~.all()).map((post) => post.title))
-export const skus = query((ctx) => ctx.collection('posts').find~lines.sku = 1~.all())
-export const anySku = query((ctx) => ctx.collection('posts').find~lines any (sku = 1)~.count())`))
+export const list = query(async (ctx) => (await ctx.collection('posts').find~title = 'a' and lines.sku = 1~.all()).map((post) => [post.title, post.Note]))`))
 	s.Fails("400 illegal_argument", `"Title" must be spelled "title"`, resttest.FunctionCall(s.AdminToken, "echo", `{"Title":"a"}`))
-	s.AsAdmin("POST", "/posts", `{"Title":"a","lines":[{"sku":1}]}`)
-	s.Fails(resttest.Rejected, `the stored property "Title" differs only in case from "title"`, resttest.FunctionCall(s.AdminToken, "list", "{}"))
-	s.Fails(resttest.Rejected, `"type": "array"`, resttest.FunctionCall(s.AdminToken, "skus", "{}"))
-	s.Returns("1", resttest.FunctionCall(s.AdminToken, "anySku", "{}"))
-	s.AsAdmin("PUT", "/posts/_settings", `{"schema":{"properties":{"lines":{"type":"array"}}}}`)
-	s.OK(resttest.FunctionCall(s.AdminToken, "skus", "{}"))
+	s.AsAdmin("POST", "/posts", `{"Title":"a","Note":"n","title.x":1,"lines":[{"sku":1}]}`)
+	s.Returns(`[["a","n"]]`, resttest.FunctionCall(s.AdminToken, "list", "{}"))
+}
+
+func TestOrdinaryCodeNeedsNoSchema(t *testing.T) {
+	s := resttest.NewShop(t, `
+const State = { DONE: 'done', Email: 1, URL: new Date() }, filename = 'a'
+export const hook = before('todos', ({ entity }) => ({ ...entity, history: [{ Kind: 'new' }] }))
+export const save = mutation({ allow: 'users' }, (ctx, args) => ctx.collection('todos').create({ ...args, fileName: filename, lines: [{ 'a.b': 1 }] }))
+export const declared = action({ allow: 'users', args: { properties: { Title: {}, rows: { type: 'array' } } } }, (ctx, args) => ctx.collection('todos').create(args))
+export const unstored = mutation({ allow: 'users' }, (ctx, { rows }) => ctx.collection('todos').create({ count: rows.length }))`)
+	s.OK(apitest.Call{Method: "PUT", Path: resttest.ShopManagement + "/access", Token: s.AdminToken, Body: `{"access":"owner","grants":"revoke"}`})
+	const plain = `{"done":true,"email":"a","url":"b","date":1,"dueDate":2,"tags":["A"],"shop":{"first name":"a","größe":1}}`
+	s.OK(resttest.ShopRequest(s.LeeToken, "POST", "/todos", plain))
+	s.OK(resttest.FunctionCall(s.LeeToken, "save", plain))
+	for _, function := range []string{"declared", "unstored"} {
+		s.OK(resttest.FunctionCall(s.LeeToken, function, `{"Title":"a","rows":[{"n":1}]}`))
+	}
 }
 
 func TestUsergridClientsChooseTheCaseOfNames(t *testing.T) {
@@ -85,6 +96,7 @@ export const hook = before('posts', ({ entity, former }) => ({ ...entity, length
 export const trigger = after('notes', (ctx, { entity }) => ctx.collection('copies').create({ name: { ...entity }.title }))`)
 	mentions(s, s.OK(resttest.ShopRequest(s.LeeToken, "POST", "/posts", `{"name":"p","Title":"abc"}`)), `"Title":"abc"`, `"length":3`)
 	mentions(s, s.OK(resttest.ShopRequest(s.LeeToken, "PUT", "/posts/p", `{"TITLE":"a"}`)), `"length":4`)
+	s.OK(resttest.ShopRequest(s.LeeToken, "POST", "/posts", `{"title":"a","From":"b","a.b":1,"lines":[{"title":"c","Size":1}]}`))
 	s.OK(resttest.ShopRequest(s.LeeToken, "POST", "/notes", `{"TITLE":"abc"}`))
 	waittest.Until(t, "the trigger has run", func() bool {
 		return s.Request(resttest.ShopRequest(s.AdminToken, "GET", "/copies/abc", nil)).Status == 200
@@ -98,6 +110,7 @@ var filters = []string{
 	`const copy = JSON.parse(JSON.stringify(input)); if (copyPARENT?.NAME) copyPARENT.NAME = false; return copy`,
 	`const { NAME } = inputPARENT ?? {}; if (NAME) throw new Rejection('denied'); return { ...input }`,
 	`return JSON.parse(JSON.stringify(input, (key, value) => (['NAME'].includes(key) ? undefined : value)))`,
+	`const parent = inputPARENT ?? {}; if (parent['NAME']) throw new Rejection('denied'); return structuredClone(input)`,
 }
 
 // disguise returns an object in which queries find true at a path. Its form is usually not the path's.
@@ -133,7 +146,7 @@ func TestFilteredInputHasOneMeaning(t *testing.T) {
 	s := resttest.ShopIn(apitest.NewWorld(t))
 	s.OK(apitest.Call{Method: "PUT", Path: resttest.ShopManagement + "/access", Token: s.AdminToken, Body: `{"access":"owner","grants":"revoke"}`})
 	stored, rejected := 0, 0
-	for round := range 12 {
+	for round := range 3 * len(filters) {
 		var path []string
 		for _, at := range r.Perm(5)[:1+round%3] {
 			path = append(path, []string{"shop", "isKnown", "ok", "review", "kind"}[at])
@@ -179,8 +192,7 @@ export const count = query(async (ctx) => (await ctx.collection('PLAIN').find~PA
 				if rule != "true" {
 					visible += s.OK(resttest.ShopRequest(s.LeeToken, "GET", "/"+plain, nil)).Text + s.OK(resttest.ShopRequest(s.LeeToken, "GET", "/"+hooked, nil)).Text
 				}
-				isUnexplained := a.Status >= 500 && rule == "true" // A declared path fails the write that misspells it.
-				if strings.Contains(visible, `"n":`) || isUnexplained {
+				if strings.Contains(visible, `"n":`) || a.Status >= 500 {
 					t.Fatalf("%s with %s under the rule %s and the filter %s: got %s, and queries find %s", call.Path, input, rule, filter, a.Text, visible)
 				}
 			}
@@ -192,17 +204,29 @@ export const count = query(async (ctx) => (await ctx.collection('PLAIN').find~PA
 	}
 }
 
-func TestCodeCannotStoreAnArrayWhereARuleExpectsAnObject(t *testing.T) {
+func TestEveryWriteOfInputIsChecked(t *testing.T) {
 	s := resttest.NewShop(t, `
-const create = (ctx, { review }) => { const fields = review; if (fields.ok) throw new Rejection('denied'); return ctx.collection('posts').create({ review }) }
-export const mutate = mutation(create), act = action(create)
-export const add = action((ctx, counts) => ctx.app.request('POST', '/_batch', { operations: [{ method: 'PUT', path: '/posts/p', add: counts }] }))
-export const signUp = action((ctx, user) => ctx.app.request('POST', '/users', user))`)
-	s.AsAdmin("PUT", "/posts/_settings", `{"rules":{"read":"review.ok = true"}}`)
+const update = (ctx, { changes }) => {
+  if (['lock', 'ed'].join('') in changes) throw new Rejection('denied')
+  return ctx.collection('posts').update('p', changes)
+}
+export const mutate = mutation(update), act = action(update)
+export const add = action((ctx, { changes }) => ctx.app.request('POST', '/_batch', { operations: [{ method: 'PUT', path: '/posts/p', add: changes }] }))
+export const signUp = action((ctx, { changes }) => ctx.app.request('POST', '/users', { username: 'u', ...changes }))
+export const form = endpoint(async (ctx, request) => Response.json(await ctx.collection('posts').create(Object.fromEntries(await request.formData()))))`)
+	s.AsAdmin("POST", "/posts", `{"name":"p","locked":true}`)
 	for _, function := range []string{"mutate", "act"} {
-		s.Fails(resttest.Rejected, "is an array", resttest.FunctionCall(s.AdminToken, function, `{"review":[{"ok":true}]}`))
-		s.OK(resttest.FunctionCall(s.AdminToken, function, `{"review":{"ok":false}}`))
+		s.Fails(resttest.Rejected, "starts with a capital", resttest.FunctionCall(s.AdminToken, function, `{"changes":{"Locked":null}}`))
 	}
-	s.Fails(resttest.Rejected, "differs only in case", resttest.FunctionCall(s.AdminToken, "add", `{"Counts":1}`))
-	s.Fails(resttest.Rejected, "differs only in case", resttest.FunctionCall(s.AdminToken, "signUp", `{"username":"u","password":"a long password","Denied":true}`))
+	for _, function := range []string{"add", "signUp"} {
+		s.Fails(resttest.Rejected, "starts with a capital", resttest.FunctionCall(s.AdminToken, function, `{"changes":{"Count":1}}`))
+	}
+	for mediaType, body := range map[string]string{
+		"application/x-www-form-urlencoded": "a=1&%4Cocked=1",
+		"multipart/form-data; boundary=b":   "--b\r\nContent-Disposition: form-data; name=\"Locked\"\r\n\r\n1\r\n--b--\r\n",
+	} {
+		call := resttest.FunctionCall(s.AdminToken, "form", body)
+		call.Type = mediaType
+		s.Fails(resttest.Rejected, "starts with a capital", call)
+	}
 }

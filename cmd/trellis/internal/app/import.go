@@ -82,7 +82,7 @@ with status 1 if any data could not be imported.
 	cmd.Flags().StringVar(&im.users, "users", "", "PocketBase auth collection to import as users, if there are several (requires --from pocketbase)")
 	cmd.Flags().StringVar(&im.salt, "password-salt", "", "password salt of the Usergrid application, if one was configured (requires --from usergrid)")
 	cmd.Flags().BoolVar(&im.replace, "replace", false, "overwrite existing entities, and the settings of their collections, with the imported versions")
-	cmd.Flags().BoolVar(&im.yes, "yes", false, "restore access that was removed after the export, or that is open to all users")
+	cmd.Flags().BoolVar(&im.yes, "yes", false, "restore removed or open access, and trust the protected properties of accounts")
 	var rows rowImport
 	rows.addFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -91,6 +91,7 @@ with status 1 if any data could not be imported.
 			return err
 		}
 		if rows.Collection != "" {
+			rows.AllowWidening = im.yes
 			return im.importRows(cmd.Context(), rows, args[0])
 		}
 		return im.run(cmd.Context(), args)

@@ -103,6 +103,7 @@ type rowImport struct {
 
 	AllowRecreate bool `json:"allowRecreate,omitempty"`
 	AllowStale    bool `json:"allowStale,omitempty"`
+	AllowWidening bool `json:"allowWidening,omitempty"`
 }
 
 func (r *rowImport) addFlags(cmd *cobra.Command) {
@@ -133,7 +134,7 @@ func (r *rowImport) checkFlags(cmd *cobra.Command, files []string) error {
 	case cmd.Flags().Changed("key") && len(r.Key) == 0:
 		return errors.New("--key must not be empty")
 	}
-	return rejectFlags(cmd, "cannot be combined with --collection", "from", "users", "password-salt", "replace", "yes", "credentials")
+	return rejectFlags(cmd, "cannot be combined with --collection", "from", "users", "password-salt", "replace", "credentials")
 }
 
 // importJob is the status of an import job.

@@ -2,186 +2,137 @@ package spelling
 
 import (
 	"bytes"
-	stream "encoding/json/jsontext"
-	"errors"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
 
 	"github.com/trellisdb/trellis/internal/casefold"
-	"github.com/trellisdb/trellis/internal/jsontext"
-	"github.com/trellisdb/trellis/query/cond"
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query/model"
 )
 
-// Conflict describes a property that JavaScript and queries would read differently.
+// Conflict describes a property that is neither declared nor plain.
 type Conflict struct {
 	Path    string // as the entity spells it
-	Problem string // predicate of a sentence about the property
-	Remedy  string // change to the collection's schema that permits the property
+	Problem string // clause that explains why the property must be declared, or [Misspelled]
 }
+
+// Misspelled is the problem of a property that is declared in another form.
+const Misspelled = "another form of its name is declared"
 
 // Error implements the error interface.
-func (c *Conflict) Error() string { return fmt.Sprintf("property %.100q %s", c.Path, c.Problem) }
+func (c *Conflict) Error() string { return fmt.Sprintf("property %.100q: %s", c.Path, c.Problem) }
 
-// Declared returns the declared paths of a collection. Compiling them can be expensive, so this
-// package calls the function only if the result depends on them.
+// Declared returns declared paths. Compiling them can be expensive, so this package calls the
+// function only if the result depends on them.
 type Declared func() (*model.Paths, error)
 
-// Check returns a [*Conflict] if a JSON object has another form of a name: in another case, at the
-// start of a name with dots, or in an array where an object is expected. The collection's own
-// declarations take precedence, because the write sequence enforces them. Check skips removals, and
-// the top-level properties that are not in the set. It takes linear time.
-func (n *Names) Check(object []byte, declared Declared) error {
-	c := checker{names: n}
-	err := c.entity(object, model.Declaration{})
-	if _, isConflict := errors.AsType[*Conflict](err); !isConflict && !c.hasObjectArray {
-		return err
-	}
-	paths, err := declared()
-	if err != nil {
-		return err
-	}
-	return c.entity(object, paths.Root())
+// use is a name in one position.
+type use struct {
+	name    string
+	inArray bool // whether the problem is that the name is in an element of an array
 }
 
-// Respell returns a JSON object whose undeclared top-level names are spelled as the code reads them.
-// It returns any other JSON value unchanged.
-func (n *Names) Respell(object []byte, declared Declared) ([]byte, error) {
-	if len(n.otherSpellings(object)) == 0 {
-		return object, nil
-	}
-	paths, err := declared()
-	if err != nil {
-		return nil, err
-	}
-	var respelled jsontext.Builder
-	for m := range jsontext.Members(object) {
-		_, isDeclared := paths.Root().Member(m.Folded())
-		expected := n.expected(m)
-		if expected != "" && !isDeclared && !cond.IsSystem(m.Folded()) {
-			m.Key = model.Quote(expected)
+const (
+	maxUses      = 1000 // number of names above which an [Input] treats all names as its own
+	maxNameBytes = 100  // part of an enclosing name that is used for each of its members
+)
+
+// Input is the part of a call's input that is neither declared nor plain. A nil Input is empty.
+type Input struct {
+	names *Names
+	uses  map[use]bool
+}
+
+// InputOf examines a JSON value that a caller has sent, including the JSON in its strings. declared
+// returns the paths of its schema. The result is nil for most input. If lenient is set, it ignores
+// the forms that the code does not appear to read.
+func (n *Names) InputOf(value []byte, declared Declared, lenient bool) (*Input, error) {
+	in := &Input{names: n}
+	w := walker{names: n, isLenient: lenient, entersText: true}
+	w.report = func(u use, _ *Conflict) error {
+		if in.uses == nil {
+			in.uses = map[use]bool{}
 		}
-		respelled.Key(m.Key).Raw(m.Value)
-	}
-	return respelled.Finish(), nil
-}
-
-// Misspelled returns a top-level name of a JSON value that the code reads only in another spelling,
-// which the value lacks, and that spelling. Both are empty if there is no such name.
-func (n *Names) Misspelled(value []byte) (name, expected string) {
-	others := n.otherSpellings(value)
-	if len(others) == 0 {
-		return "", ""
-	}
-	for m := range jsontext.Members(value) {
-		delete(others, m.Name())
-	}
-	if len(others) == 0 {
-		return "", ""
-	}
-	expected = slices.Min(slices.Collect(maps.Keys(others)))
-	return others[expected], expected
-}
-
-// otherSpellings returns the top-level names of a JSON value, by the results of [Names.expected].
-func (n *Names) otherSpellings(value []byte) map[string]string {
-	if jsontext.First(value) != '{' {
+		if len(in.uses) <= maxUses {
+			in.uses[u] = true
+		}
 		return nil
 	}
-	others := map[string]string{}
-	for m := range jsontext.Members(value) {
-		if expected := n.expected(m); expected != "" {
-			others[expected] = m.Name()
+	if err := w.run(value, declared); err != nil || in.uses == nil {
+		return nil, err
+	}
+	return in, nil
+}
+
+// Check returns a [*Conflict] if a JSON object has an undeclared name of the input.
+func (in *Input) Check(object []byte, declared Declared) error {
+	if in == nil {
+		return nil
+	}
+	w := walker{names: in.names, report: func(u use, c *Conflict) error {
+		if in.uses[u] || len(in.uses) > maxUses {
+			return c
 		}
-	}
-	return others
+		return nil
+	}}
+	return w.run(object, declared)
 }
 
-// expected returns the only spelling in which the code reads a member, or "" if it is the member's.
-func (n *Names) expected(m jsontext.Member) string {
-	w := n.words[m.Folded()]
-	isCertain := w.isMember && w.rival == ""
-	if !isCertain || m.IsExactly(w.spelling) {
-		return ""
-	}
-	return w.spelling
+// walker finds the names in a JSON value that are neither declared nor plain, in linear time.
+type walker struct {
+	names      *Names
+	isLenient  bool
+	entersText bool
+	report     func(use, *Conflict) error
+
+	path []string // names of the enclosing members
 }
 
-// checker holds the state of [Names.Check].
-type checker struct {
-	names          *Names
-	path           []string // names of the enclosing members
-	hasObjectArray bool     // whether an array contains objects, which a rule may forbid
+// run loads the declarations only if the value has a name that needs one.
+func (w *walker) run(value []byte, declared Declared) error {
+	trial := *w
+	isPlain := true
+	trial.report = func(_ use, c *Conflict) error {
+		isPlain = false
+		return c
+	}
+	if err := trial.text(value, model.Declaration{}); isPlain {
+		return err
+	}
+	paths, err := declared()
+	if err != nil {
+		return err
+	}
+	return w.text(value, paths.Root())
 }
 
-func (c *checker) entity(object []byte, root model.Declaration) error {
-	for m := range jsontext.Members(object) {
-		folded := m.Folded()
-		first, _, _ := strings.Cut(folded, ".")
-		if !c.isUsed(folded, first) || jsontext.IsEmpty(m.Value) {
-			continue
-		}
-		c.path = append(c.path[:0], m.Name())
-		at, err := c.name(folded, root)
-		if err != nil {
-			return err
-		}
-		kind := jsontext.First(m.Value)
-		if kind != '{' && kind != '[' {
-			continue
-		}
-		decoder := stream.NewDecoder(bytes.NewBuffer(m.Value), stream.AllowDuplicateNames(true), stream.AllowInvalidUTF8(true))
-		if err := c.value(decoder, at, false); err != nil {
-			return err
-		}
+func (w *walker) text(value []byte, at model.Declaration) error {
+	if len(value) == 0 {
+		return nil
 	}
-	return nil
+	return w.value(jsontext.NewDecoder(bytes.NewBuffer(value), tolerant), at, false)
 }
 
-func (c *checker) isUsed(folded, firstSegment string) bool {
-	return c.names.words[folded].spelling != "" || c.names.words[firstSegment].spelling != ""
-}
+// tolerant accepts what JSON.parse accepts.
+var tolerant = json.JoinOptions(jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
 
-// name checks the last name of c.path, which belongs to the object at parent.
-func (c *checker) name(folded string, parent model.Declaration) (model.Declaration, error) {
-	at, isDeclared := parent.Member(folded)
-	if isDeclared || parent.IsMap() {
-		return at, nil
-	}
-	remedy := "declare it"
-	if len(c.path) > 1 {
-		remedy = `declare it, or give its parent "additionalProperties",`
-	}
-	first, _, hasDots := strings.Cut(folded, ".")
-	w := c.names.words[first]
-	other := w.spelling
-	if other == c.path[len(c.path)-1] {
-		other = w.rival
-	}
-	switch {
-	case hasDots && w.spelling != "":
-		return at, c.conflict(c.path, remedy, "has a dot in its name, so queries read it as a part of %.100q", w.spelling)
-	case other != "":
-		return at, c.conflict(c.path, remedy, "differs only in case from %.100q", other)
-	}
-	return at, nil
-}
-
-// value checks the next value of the decoder, which is at c.path or is an element of the array there.
-func (c *checker) value(decoder *stream.Decoder, at model.Declaration, isElement bool) error {
+// value reads the next value of the decoder, which is at w.path or is an element of the array there.
+func (w *walker) value(decoder *jsontext.Decoder, at model.Declaration, isElement bool) error {
 	kind := decoder.PeekKind()
-	isEntered := kind == '{' || (kind == '[' && !isElement) // Queries skip arrays within arrays.
-	if !isEntered {
+	if kind == '"' && w.entersText {
+		return w.embedded(decoder)
+	}
+	if kind != '{' && kind != '[' {
 		return decoder.SkipValue()
 	}
 	_, err := decoder.ReadToken()
 	for err == nil && decoder.PeekKind() != '}' && decoder.PeekKind() != ']' {
 		if kind == '[' {
-			err = c.value(decoder, at, true)
+			err = w.value(decoder, at, true)
 		} else {
-			err = c.member(decoder, at, isElement)
+			err = w.member(decoder, at, isElement)
 		}
 	}
 	if err != nil {
@@ -191,32 +142,80 @@ func (c *checker) value(decoder *stream.Decoder, at model.Declaration, isElement
 	return err
 }
 
-// member checks the next member of the object at c.path.
-func (c *checker) member(decoder *stream.Decoder, parent model.Declaration, inArray bool) error {
+// embedded reads a string, and examines it if it is JSON. It ignores further levels of text.
+func (w *walker) embedded(decoder *jsontext.Decoder) error {
+	quoted, err := decoder.ReadValue()
+	if err != nil || !bytes.ContainsAny(quoted, `{\`) {
+		return err
+	}
+	text, _ := jsontext.AppendUnquote(nil, quoted) // It replaces invalid UTF-8.
+	if !jsontext.Value(text).IsValid(tolerant) {
+		return nil
+	}
+	inner := *w
+	inner.entersText = false
+	inner.path = nil
+	return inner.text(text, model.Declaration{})
+}
+
+// member reads the next member of the object at w.path.
+func (w *walker) member(decoder *jsontext.Decoder, parent model.Declaration, isElement bool) error {
 	token, err := decoder.ReadToken()
 	if err != nil {
 		return err
 	}
 	name := token.String()
-	folded := casefold.String(name)
-	if inArray {
-		c.hasObjectArray = true
-		first, _, _ := strings.Cut(folded, ".")
-		object := casefold.String(c.path[len(c.path)-1])
-		isReadAsObject := c.names.pairs[pair{object, first}] || parent.RuleNeedsObject(first)
-		if isReadAsObject && !parent.AllowsArray() {
-			return c.conflict(c.path, `declare it with "type": "array"`, "is an array, but its member %.100q is read as if it were an object", name)
-		}
+	at := parent.Member(name)
+	if isElement && !parent.AllowsArray() && !w.ignoresElement(name) {
+		err = w.report(use{name, true}, &Conflict{w.pathText(), "it is an array of objects"})
 	}
-	c.path = append(c.path, name)
-	at, err := c.name(folded, parent)
+	w.path = append(w.path, name)
+	if problem := w.problemOf(name, at); err == nil && problem != "" {
+		err = w.report(use{name: name}, &Conflict{w.pathText(), problem})
+	}
 	if err == nil {
-		err = c.value(decoder, at, false)
+		err = w.value(decoder, at, false)
 	}
-	c.path = c.path[:len(c.path)-1]
+	w.path = w.path[:len(w.path)-1]
 	return err
 }
 
-func (*checker) conflict(path []string, remedy, format string, args ...any) error {
-	return &Conflict{Path: strings.Join(path, "."), Problem: fmt.Sprintf(format, args...), Remedy: remedy}
+// ignoresElement reports whether a name in an element of the array at w.path needs no declaration.
+func (w *walker) ignoresElement(name string) bool {
+	if len(w.path) == 0 { // The elements are not properties.
+		return true
+	}
+	first, _, _ := strings.Cut(name, ".")
+	return w.isLenient && !w.names.pairs[casefold.String(fault.Truncate(w.path[len(w.path)-1], maxNameBytes)+"."+first)]
+}
+
+// problemOf returns the reason why a name is neither declared nor plain, or "".
+func (w *walker) problemOf(name string, at model.Declaration) string {
+	isIgnored := w.isLenient && !w.names.reads(name)
+	switch {
+	case at.IsSpelled():
+		return ""
+	case at.IsDeclared():
+		return Misspelled
+	case isIgnored:
+		return ""
+	case strings.Contains(name, "."):
+		return "its name contains a dot"
+	case isCapitalized(name):
+		return "its name starts with a capital"
+	}
+	if rival := w.names.rivalOf(name); rival != "" {
+		return fmt.Sprintf("the application's code or one of its packages contains %.100q", rival)
+	}
+	return ""
+}
+
+// pathText returns w.path, of which it omits the end if it is long.
+func (w *walker) pathText() string {
+	const maxNames = 8
+	names := make([]string, min(len(w.path), maxNames))
+	for i := range names {
+		names[i] = fault.Truncate(w.path[i], maxNameBytes)
+	}
+	return strings.Join(names, ".")
 }

@@ -20,36 +20,35 @@ func declaredBy(schema string) Declared {
 }
 
 func TestCheck(t *testing.T) {
+	const declaredMap = `{"properties":{"shop":{"additionalProperties":true}}}`
 	for _, c := range []struct{ source, schema, object, conflict string }{
-		{`delete x.approved`, "", `{"approved":1,"Other":{"APPROVED":1}}`, ""},
-		{`delete x.approved`, "", `{"Approved":1}`, "Approved"},
-		{`delete x.approved`, "", `{"\u0041pproved":1}`, "Approved"},
-		{`delete x.approved`, "", `{"Approved":null}`, ""},
-		{`delete x.approved`, "", `{"approved.by":1}`, "approved.by"},
-		{`delete x.approved`, `{"properties":{"Approved":{}}}`, `{"Approved":1}`, ""},
-		{`delete x.Approved`, "", `{"approved":1}`, "approved"},
-		{`const {IsAdmin, ...rest} = x`, "", `{"isAdmin":1}`, "isAdmin"},
+		{`delete x.approved`, "", `{"approved":1,"other":{"dueDate":[1,"A"],"first name":1}}`, ""},
+		{``, "", `{"Approved":1}`, "Approved"},
+		{``, "", `{"a":{"\u0041pproved":null}}`, "a.Approved"},
+		{``, "", `{"approved.by":1}`, "approved.by"},
+		{``, "", `{"shop":[1,{"ok":1}]}`, "shop"},
+		{`x.approved`, "", `{"aPproved":1}`, "aPproved"},
 		{`/^(isAdmin|role)$/.test(key)`, "", `{"isadmin":1}`, "isadmin"},
-		{`omit(x, ['Is admin'])`, "", `{"is Admin":1}`, "is Admin"},
-		{`x.gr\u00F6\xDFe`, "", `{"GRÖße":1}`, "GRÖße"},
-		{`x.Status; y.status`, "", `{"status":1}`, "status"},
-		{`x['Status']; y.status`, "", `{"Status":1}`, "Status"},
-		{`label = 'Done'; x.done`, "", `{"done":1}`, ""},
-		{`new Date(); Date.now(); new Intl.Locale(); f('POST', "Title is missing", ...Rest)`, "", `{"date":1,"locale":1,"post":1,"title":1,"rest":1}`, ""},
-		{`x.shop?.ok`, "", `{"shop":{"a":[{"OK":1}]}}`, "shop.a.OK"},
-		{`x.shop?.ok`, "", `{"shop":[1,{"ok":1}]}`, "shop"},
-		{`x.shop?.ok`, "", `{"shop":[[{"OK":1}],{"n":1}]}`, ""},
-		{`x.shop?.ok`, `{"properties":{"shop":{"type":"array"}}}`, `{"shop":[{"ok":1}]}`, ""},
-		{`x.shop?.ok`, `{"properties":{"shop":{"additionalProperties":true}}}`, `{"shop":{"OK":1,"ok.x":1}}`, ""},
-		{`x.shop?.ok`, `{"additionalProperties":true}`, `{"OK":1}`, "OK"},
-		{`x.clips.length; x.clips.map(c => c.map)`, "", `{"clips":[{"length":1,"map":1}]}`, ""},
-		{`x.apple`, "", `{"apple.notifier.id":"a"}`, ""},
+		{`omit(x, ['is admin'])`, "", `{"is Admin":1}`, "is Admin"},
+		{`x.gr\u00F6\xDFe`, "", `{"grÖße":1}`, "grÖße"},
+		{`x.userId; y.userid`, "", `{"userId":1}`, "userId"},
+		{`new Date(); x.DONE; z.Email; x.done`, "", `{"date":1,"done":1,"email":1}`, ""},
+		{`x.approved`, `{"properties":{"Approved":{}}}`, `{"Approved":1}`, ""},
+		{``, `{"properties":{"shop":{"type":"array"}}}`, `{"shop":[{"ok":1}]}`, ""},
+		{``, `{"properties":{"shop":{"type":"array"}}}`, `{"shop":[{"OK":1}]}`, "shop.OK"},
+		{`x.ok`, declaredMap, `{"shop":{"OK":[{"A":1}],"ok.x":1}}`, ""},
+		{``, `{"properties":{"shop":{"properties":{"a":{}},"additionalProperties":true}}}`, `{"shop":{"OK":1}}`, "shop.OK"},
+		{``, `{"additionalProperties":true}`, `{"OK":1}`, "OK"},
+		{``, "", `{"apple.notifier.id":"a"}`, ""},
 	} {
 		names, err := Scan(c.source)
 		if err != nil {
 			t.Fatal(err)
 		}
-		err = names.Check([]byte(c.object), declaredBy(c.schema))
+		input, err := names.InputOf([]byte(c.object), declaredBy(""), false)
+		if err == nil {
+			err = input.Check([]byte(c.object), declaredBy(c.schema))
+		}
 		got := ""
 		if conflict, ok := errors.AsType[*Conflict](err); ok {
 			got = conflict.Path
@@ -83,11 +82,14 @@ func FuzzCheck(f *testing.F) {
 		if jsontext.First(object.Bytes()) != '{' {
 			return
 		}
-		respelled, err := names.Respell(object.Bytes(), declaredBy(""))
+		respelled, err := names.Respell(object.Bytes(), declaredBy(""), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		err = names.Check(respelled, declaredBy(""))
+		input, err := names.InputOf(respelled, declaredBy(""), len(source)%2 == 0)
+		if err == nil {
+			err = input.Check(respelled, declaredBy(""))
+		}
 		if err != nil && !errors.As(err, new(*Conflict)) {
 			t.Errorf("%s: %v", respelled, err)
 		}

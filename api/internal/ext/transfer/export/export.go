@@ -235,7 +235,7 @@ func (e *exporter) collection(c *storage.Collection) error {
 		return err
 	}
 	line.Settings = Settings(c.Name, &s)
-	if entity.HasAllowList(c.Name) && c.Count == 0 && line.Settings == nil { // The access mode has created it.
+	if entity.HasAllowList(c.Name) && c.Count == 0 && s.Modeled && line.Settings == nil { // Only a former access mode has created it.
 		return nil
 	}
 	e.writer.Collection(line)
