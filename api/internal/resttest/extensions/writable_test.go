@@ -26,7 +26,7 @@ func TestUsersWriteOnlyListedProperties(t *testing.T) {
 		wantContains(t, denied, "setting writable", true)
 	}
 	ana.Fails("POST", "/_batch", `{"operations":[{"method":"PUT","path":"/users/me","add":{"credits":1}}]}`, 401, "unauthorized")
-	ana.Fails("GET", report, "", 404, "service_resource_not_found")
+	ana.Fails("GET", report, "", 404, "entity_not_found")
 	app.As("").OK("POST", "/users", `{"username":"bo","email":"bo@example.org","password":"s3same-pw","name":"Bo","born":1990,"bio":"b"}`)
 
 	app.OK("PUT", "/users/ana", `{"plan":"pro"}`)
@@ -34,14 +34,16 @@ func TestUsersWriteOnlyListedProperties(t *testing.T) {
 	ana.OK("PUT", "/users/me", `{"plan":"pro","bio":"a","theme":"dark","name":"Ana","picture":"p"}`)
 	ana.Fails("PUT", "/users/me", `{"plan":null}`, 401, "unauthorized")
 
+	const confirmed = "?allowDestructive=true&allowWidening=true"
 	for settings, problem := range map[string]string{
 		`{"writable":["*","a"]}`:              "only element",
 		`{"writable":["a.b"]}`:                "top-level",
-		`{"writable":["a"],"readOnly":["A"]}`: "because it is readOnly",
-		`{"writable":["plan"]}`:               "read rule of collection reports",
+		`{"writable":["a"],"readOnly":["a"]}`: "because it is readOnly",
 	} {
-		wantContains(t, app.Fails("PUT", "/users/_settings", settings, 400, "illegal_argument"), problem, true)
+		wantContains(t, app.Fails("PUT", "/groups/_settings"+confirmed, settings, 400, "illegal_argument"), problem, true)
 	}
+	denied := app.Fails("PUT", "/users/_settings"+confirmed, `{"writable":["plan"]}`, 400, "illegal_argument")
+	wantContains(t, denied, "read rule of collection reports", true)
 	app.Fails("PUT", "/reports/_settings", `{"writable":[]}`, 400, "illegal_argument")
 }
 
