@@ -827,9 +827,9 @@ declare interface MediaElement extends EventTarget {
  * waits for data or fails. The position, the rate and the paused state are preserved.
  */
 declare function playFile(media: MediaElement, collection: Collection<any>, id: Id, { ttl, onError }?: PlayOptions): () => void;
-/** The options of `Management.importRows`. The server detects what they omit. */
+/** The options of `Management.importRows`. If the file is ambiguous, the error names one. */
 declare interface ImportOptions {
-    format: 'csv' | 'json';
+    format: 'csv' | 'xlsx' | 'json';
     /** `uuid`, or the properties of a unique key. A row updates the entity that has its key. */
     key?: string | string[];
     /** With `key`, lets a row that has a `uuid` create an entity, which restores a deleted one. */
@@ -838,10 +838,32 @@ declare interface ImportOptions {
     allowStale?: boolean;
     /** Lets rows create users or groups with properties that users cannot write. */
     allowWidening?: boolean;
+    /** The encoding of a file that is not Unicode, such as `windows-1252`. */
     encoding?: string;
     separator?: string;
     decimal?: '.' | ',';
-    /** If false, CSV columns without a declared type are strings. */
+    /** The name of the sheet, if a workbook has several. */
+    sheet?: string;
+    /** Whether quoted cells may contain lines that look like rows, or quotation marks are text. */
+    quoting?: 'strict' | 'none';
+    /** The line of the header, or 0 if there is none. */
+    headerLine?: number;
+    lastLine?: number;
+    dateOrder?: 'dmy' | 'mdy' | 'ymd';
+    /** The zone of the times that have no offset, such as `Europe/Berlin`. */
+    timeZone?: string;
+    /** Maps a column to `name`, `name:type` or `:type`, or to `null` to skip it. */
+    columns?: Record<string, string | null>;
+    /** Properties that every row gets. */
+    constants?: Record<string, unknown>;
+    /** Stores nothing, and returns a `preview` instead. */
+    dryRun?: boolean;
+    /** Receives the fraction of the file that has been uploaded, and then that has been processed. */
+    onProgress?: (progress: {
+        phase: 'upload' | 'import';
+        fraction: number;
+    }) => void;
+    /** If false, columns without a declared type are strings. */
     typed?: boolean;
     /** The path of the records in a JSON object, such as `data.items` or `posts.*`. */
     records?: string;
@@ -860,10 +882,35 @@ declare interface ImportResult {
         error_description: string;
     }[];
     warnings: string[];
+    /** Set by a dry run. */
+    preview?: ImportPreview;
+}
+/** How a file would be imported. */
+declare interface ImportPreview {
+    /** The import fails until each is answered by setting `option`, or its member `column`. */
+    questions: {
+        message: string;
+        option: string;
+        column?: string;
+        choices?: string[];
+    }[];
+    columns: {
+        header: string;
+        name: string;
+        type: string;
+        skipped?: boolean;
+    }[];
+    /** The first valid rows, before defaults and hooks. */
+    rows: {
+        line: number;
+        entity: Record<string, unknown>;
+    }[];
+    validRowCount: number;
+    sheets?: string[];
 }
 /** The options of `Management.exportRows`. */
 declare interface ExportOptions {
-    format: 'csv' | 'json';
+    format: 'csv' | 'xlsx' | 'json';
     /** Selects the entities and columns, as in `select uuid, name where price < 4`. */
     ql?: string;
     /** A comma also selects semicolons as separators. */
@@ -1867,11 +1914,11 @@ declare class Management extends Client<Admin> {
      * webhook or another collection's reference names the collection.
      */
     dropCollection(organization: string, application: string, name: string, options?: RequestOptions): Promise<void>;
-    /** Downloads a snapshot of a collection as CSV or JSON Lines, including hidden properties. */
+    /** Downloads a snapshot of a collection as a table or JSON Lines, with hidden properties. */
     exportRows(organization: string, application: string, collection: string, { signal, ...options }: ExportOptions): Promise<Blob>;
     /**
-     * Imports a CSV or JSON file into a collection, and waits for the job. Invalid rows are skipped,
-     * so check `failed`. If the job fails, it throws a `ConflictError` whose `data` is the result.
+     * Imports a CSV, .xlsx or JSON file, and waits for the job. Invalid rows are skipped, so check
+     * `failed`. If the job fails, it throws a `ConflictError` whose `data` is the result.
      */
     importRows(organization: string, application: string, collection: string, file: Blob | string, options: ImportOptions): Promise<ImportResult>;
     /** Returns an application's inefficient queries, and the nodes whose queries are missing. */
@@ -1913,7 +1960,7 @@ declare class Management extends Client<Admin> {
 }
 export { App, type CollectionName, type User, type UserProperties };
 export { Management, type Admin, type CollectionSettings, type Config, type InefficientQuery, type NewApiKey, type NewOrganization, type Quota, };
-export type { ExportOptions, ImportOptions, ImportResult };
+export type { ExportOptions, ImportOptions, ImportPreview, ImportResult };
 export { ql, pattern, property, vector, type Ql, type Pattern, type Value };
 export { playFile, type MediaElement, type PlayOptions };
 export type { Client, Options, Redirect };

@@ -3776,24 +3776,28 @@ function secretPath(name) {
 
 // src/rows.ts
 var chunkSize = 1 << 20;
-async function runImport(client, imports, collection, file, { signal, ...options }) {
+async function runImport(client, imports, collection, file, { signal, onProgress, ...options }) {
   const body = { ...options, collection, size: file.size, fileName: file.name };
   let [job] = (await client.send("POST", imports, { body, signal })).entities;
   const path = `${imports}/${job.uuid}`;
   for (let offset = 0; offset < file.size; offset += chunkSize) {
     const chunk = file.slice(offset, offset + chunkSize, "application/octet-stream");
     await client.send("PUT", path + "/data", { query: { offset }, body: chunk, signal });
+    onProgress?.({ phase: "upload", fraction: (offset + chunk.size) / file.size });
   }
   while (job.state !== "FINISHED" && job.state !== "FAILED") {
     await sleep(200, signal);
     job = (await client.send("GET", path, { signal })).entities[0];
+    const done = job.state === "FINISHED" ? file.size : job.done ?? 0;
+    onProgress?.({ phase: "import", fraction: done / file.size });
   }
   const result = {
     created: job.file.importedEntityCount,
     updated: job.file.updatedEntityCount,
     failed: job.file.failedLineCount,
     errors: (await client.send("GET", `${path}/files/${job.file.uuid}/errors`, { signal })).entities,
-    warnings: job.file.warnings ?? []
+    warnings: job.file.warnings ?? [],
+    ...job.preview && { preview: job.preview }
   };
   if (job.state === "FINISHED") return result;
   const failure = new ConflictError("conflict", `import failed: ${job.errorMessage}`, 409);
@@ -3996,14 +4000,14 @@ var Management = class extends Client {
     const path = `${applicationPath(organization, application)}/collections/${encodeURIComponent(name)}`;
     await this.send("DELETE", path, { ...options, query: { confirm: name } });
   }
-  /** Downloads a snapshot of a collection as CSV or JSON Lines, including hidden properties. */
+  /** Downloads a snapshot of a collection as a table or JSON Lines, with hidden properties. */
   exportRows(organization, application, collection, { signal, ...options }) {
     const query = { ...options, collection };
     return this.app(organization, application).send("GET", "/export", { query, signal, as: "file" });
   }
   /**
-   * Imports a CSV or JSON file into a collection, and waits for the job. Invalid rows are skipped,
-   * so check `failed`. If the job fails, it throws a `ConflictError` whose `data` is the result.
+   * Imports a CSV, .xlsx or JSON file, and waits for the job. Invalid rows are skipped, so check
+   * `failed`. If the job fails, it throws a `ConflictError` whose `data` is the result.
    */
   importRows(organization, application, collection, file, options) {
     const path = applicationPath(organization, application) + "/imports";

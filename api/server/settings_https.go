@@ -7,13 +7,13 @@ import (
 	"net"
 	"net/mail"
 	"net/url"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/ext/certificates"
 	"github.com/trellisdb/trellis/internal/buildinfo"
+	"github.com/trellisdb/trellis/internal/textfile"
 )
 
 // applyDomains normalizes and validates the settings of automatic certificates, and derives the
@@ -93,7 +93,7 @@ func readRoots(name, path string) (*x509.CertPool, error) {
 	if path == "" {
 		return nil, nil
 	}
-	text, err := os.ReadFile(path)
+	text, err := textfile.Read(path)
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", name, err)
 	}

@@ -77,4 +77,5 @@ const (
 // Features of protocol 17, which belongs to release 0.6.
 const (
 	WritableLists Feature = 17 // users write only the listed properties of users and groups
+	TableImports  Feature = 17 // a job can convert, map and preview its file, and use workbooks
 )

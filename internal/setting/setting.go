@@ -24,6 +24,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -70,6 +71,8 @@ func (s *Setting) Text() string {
 	return fmt.Sprint(s.get())
 }
 
+var leadingZeros = regexp.MustCompile(`^([+-]?)0[0_]*(\d)`)
+
 // parse converts an operator's value to the type of s.Default.
 func (s *Setting) parse(value any) (any, error) {
 	if text, ok := value.(string); ok {
@@ -78,6 +81,8 @@ func (s *Setting) parse(value any) (any, error) {
 			return time.ParseDuration(text)
 		case []string:
 			return strings.FieldsFunc(text, func(r rune) bool { return r == ',' }), nil
+		case int64:
+			value = leadingZeros.ReplaceAllString(text, "$1$2") // They would make the number octal.
 		}
 	}
 	result := reflect.New(reflect.TypeOf(s.Default))

@@ -300,6 +300,22 @@ func (p *Paths) Spelling(name string) (string, bool) {
 	return n.names[0], casefold.Equal(n.names[0], name)
 }
 
+// Respell returns the segments of a path with their declared spellings, as far as they are declared.
+func (p *Paths) Respell(segments []string) []string {
+	segments = slices.Clone(segments)
+	n := &p.root
+	for i, name := range segments {
+		n, _ = n.find(casefold.String(name))
+		if n == nil || len(n.names) == 0 {
+			break
+		}
+		if !slices.Contains(n.names, name) && casefold.Equal(n.names[0], name) {
+			segments[i] = n.names[0]
+		}
+	}
+	return segments
+}
+
 // find returns the node of a case-folded member name, or nil. If the name contains dots, it also
 // returns the last declared node that the name passes through, if any.
 func (n *pathNode) find(name string) (found, overlapped *pathNode) {

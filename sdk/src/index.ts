@@ -9,7 +9,7 @@ export {
   type NewOrganization,
   type Quota,
 } from './management.js'
-export type { ExportOptions, ImportOptions, ImportResult } from './rows.js'
+export type { ExportOptions, ImportOptions, ImportPreview, ImportResult } from './rows.js'
 export { ql, pattern, property, vector, type Ql, type Pattern, type Value } from './ql.js'
 export { playFile, type MediaElement, type PlayOptions } from './media.js'
 export type { Client, Options, Redirect } from './client.js'

@@ -370,7 +370,7 @@ export class Management extends Client<Admin> {
     await this.send('DELETE', path, { ...options, query: { confirm: name } })
   }
 
-  /** Downloads a snapshot of a collection as CSV or JSON Lines, including hidden properties. */
+  /** Downloads a snapshot of a collection as a table or JSON Lines, with hidden properties. */
   exportRows(
     organization: string,
     application: string,
@@ -382,8 +382,8 @@ export class Management extends Client<Admin> {
   }
 
   /**
-   * Imports a CSV or JSON file into a collection, and waits for the job. Invalid rows are skipped,
-   * so check `failed`. If the job fails, it throws a `ConflictError` whose `data` is the result.
+   * Imports a CSV, .xlsx or JSON file, and waits for the job. Invalid rows are skipped, so check
+   * `failed`. If the job fails, it throws a `ConflictError` whose `data` is the result.
    */
   importRows(
     organization: string,

@@ -38,3 +38,20 @@ test('an import undoes later changes only if the options allow it', async () => 
   assert.deepEqual(await load(), [0, 0, 2])
   assert.deepEqual(await load({ allowRecreate: true, allowStale: true }), [1, 1, 0])
 })
+
+test('a dry run asks its questions, and a workbook keeps its types', async () => {
+  const load = (collection, file, options) =>
+    management.importRows(org, 'sandbox', collection, file, { format: 'csv', ...options })
+  const file = 'zip,Tag\n01067,1/2/2026\n'
+  const { preview } = await load('visits', file, { dryRun: true })
+  assert.deepEqual(preview.questions[0].choices, ['dmy', 'mdy'])
+
+  const phases = new Set()
+  const onProgress = ({ phase, fraction }) => fraction === 1 && phases.add(phase)
+  await load('visits', file, { dateOrder: 'dmy', columns: { Tag: 'day' }, onProgress })
+  assert.deepEqual([...phases], ['upload', 'import'])
+  const workbook = await management.exportRows(org, 'sandbox', 'visits', { format: 'xlsx' })
+  await load('trips', workbook, { format: 'xlsx' })
+  const [{ zip, day }] = await management.app(org, 'sandbox').collection('trips').all()
+  assert.deepEqual([zip, day], ['01067', '2026-02-01'])
+})

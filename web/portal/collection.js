@@ -8,7 +8,8 @@ import { analyze, isQuery, searchCondition, searchedNames } from './dataquery.js
 import { CollectionSnippets } from './datasnippets.js'
 import { expansionOf, useColumns, ColumnMenu, EntityTable } from './datatable.js'
 import { Entity } from './entity.js'
-import { Export, Import } from './jobs.js'
+import { Import } from './import/dialog.js'
+import { Export } from './jobs.js'
 import { Map as EntityMap, coordinatesOf } from './map.js'
 import { QueryBox } from './querybox.js'
 import {

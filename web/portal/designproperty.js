@@ -38,6 +38,7 @@ const protectionTitles = {
 
 /** Returns the choices of the field Protection. */
 function protectionsFor(config, collection, settings, property) {
+  /** @type {Record<string, string>} */
   const titles = { ...protectionTitles }
   if (needsListing(config, collection, settings, property.name)) {
     titles[''] = 'Default: users cannot set it'

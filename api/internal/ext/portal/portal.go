@@ -72,7 +72,7 @@ func Install(h *ext.Host) {
 		Doc:      "Serves the portal, a web console for managing applications and the cluster.",
 		Response: route.Media("text/html"),
 	}, route.Route{
-		Pattern: "GET /portal/{file}", Aliases: []string{"/portal/access/{file}", "/portal/lib/{file}"}, Handle: serve,
+		Pattern: "GET /portal/{file}", Aliases: []string{"/portal/access/{file}", "/portal/import/{file}", "/portal/lib/{file}"}, Handle: serve,
 		Allow: route.Unauthenticated, Audit: route.NotAudited, Flags: route.Cacheable,
 		Doc: "Serves the static files of the portal.", Response: route.Media("*/*"),
 	})

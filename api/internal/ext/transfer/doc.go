@@ -1,6 +1,6 @@
 // Package transfer exports and imports applications. An export is streamed as it is generated, and
 // an import converts its input lines into commands. A background job exports or imports a single
-// collection, using a CSV or JSON file stored in the cluster (see file.go).
+// collection, using a CSV, .xlsx or JSON file stored in the cluster (see file.go).
 //
 // Importing an application is idempotent: existing entities, files, edges and daily counter values
 // are left unchanged. Entities keep their IDs and timestamps. An import has two passes: the first

@@ -4,12 +4,10 @@ import (
 	"cmp"
 	"context"
 	"io"
-	"path"
 	"strings"
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/base/wire"
-	"github.com/trellisdb/trellis/api/internal/ext/transfer/rows"
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
@@ -37,62 +35,6 @@ func text(object jsontext.Value, name string) string {
 	return strings.TrimSpace(s)
 }
 
-// parseFormat returns the file format specified in a request body.
-func parseFormat(body jsontext.Value) (rows.Format, error) {
-	format := rows.Format(strings.ToLower(text(body, "format")))
-	if format != rows.CSV && format != rows.JSON {
-		return "", fault.New(fault.IllegalArgument, "format must be csv or json (got %.20q)", format)
-	}
-	return format, nil
-}
-
-// parseDialect returns the CSV dialect specified in a request body.
-func (h *Handlers) parseDialect(format rows.Format, body jsontext.Value) (d rows.Dialect, err error) {
-	for field, into := range map[string]*string{"encoding": &d.Encoding, "separator": &d.Separator, "decimal": &d.Decimal} {
-		if v := body.Get(field); v != nil {
-			var isString bool
-			*into, isString = v.Text()
-			if !isString {
-				return d, fault.New(fault.IllegalArgument, "field %q must be a string", field)
-			}
-		}
-	}
-	return d, checkDialect(format, d)
-}
-
-// parseRecords returns the [rows.Outline.Records] that a request body specifies or implies.
-func parseRecords(format rows.Format, body jsontext.Value) (string, error) {
-	field := body.Get("records")
-	extension := strings.ToLower(path.Ext(text(body, "fileName")))
-	records, _ := field.Text()
-	switch {
-	case field == nil && (extension == ".jsonl" || extension == ".ndjson"):
-		return rows.TopLevel, nil
-	case field == nil:
-		return "", nil
-	case format != rows.JSON:
-		return "", fault.New(fault.IllegalArgument, `field "records" applies only to the format json`)
-	case records == "" || len(records) > rows.MaxPathBytes:
-		return "", fault.New(fault.IllegalArgument, `field "records" must be "." or a path of up to %d bytes, such as "data.items"`, rows.MaxPathBytes)
-	}
-	return records, nil
-}
-
-func checkDialect(format rows.Format, d rows.Dialect) error {
-	if d != (rows.Dialect{}) && format != rows.CSV {
-		return fault.New(fault.IllegalArgument, "encoding, separator and decimal apply only to the format csv")
-	}
-	return d.Validate()
-}
-
-// exportLayout returns the initial layout of an export in the given dialect.
-func exportLayout(d rows.Dialect) (rows.Layout, error) {
-	if d.Encoding != "" || d.Separator != "" {
-		return rows.Layout{}, fault.New(fault.IllegalArgument, `exports do not support encoding or separator; set decimal to "," for a file with semicolons`)
-	}
-	return rows.Layout{DecimalComma: d.Decimal == ","}, nil
-}
-
 // startWithFile creates a job together with its task and an empty file.
 func (h *Handlers) startWithFile(ctx context.Context, order JobRequest, app *wire.Application, job entity.Job, task command.NewTask, body any) (JobStatus, error) {
 	ticket := h.starts.Acquire(ctx, fairshare.Client{}, []entity.AppID{app.Number})
@@ -111,7 +53,11 @@ func (h *Handlers) startWithFile(ctx context.Context, order JobRequest, app *wir
 	job.Application = app.ID
 	job.Files = 1
 	files := []entity.JobFile{{State: entity.JobCreated, Name: job.Target, Size: task.Total}}
-	status, err := h.start(order, app.Number, command.PutJob{Job: job, Files: files, Task: &task}, body, emptyFile(order.ID))
+	blobs := []command.Op{emptyFile(order.ID)}
+	if statusOf(&job).DryRun {
+		blobs = append(blobs, emptyFile(previewBlob(order.ID)))
+	}
+	status, err := h.start(order, app.Number, command.PutJob{Job: job, Files: files, Task: &task}, body, blobs...)
 	if err != nil {
 		return status, err
 	}
@@ -142,6 +88,18 @@ func (h *Handlers) abandon(ctx context.Context, task *entity.Task, cause error) 
 
 func emptyFile(job entity.ID) command.BeginBlob {
 	return command.BeginBlob{Blob: job, Chunk: fileChunk, Expires: time.Now().Add(jobFileTTL).UnixMilli()}
+}
+
+// textBlob returns the ID of the blob for the converted text of an import; see [decoding].
+func textBlob(job entity.ID) entity.ID {
+	job[len(job)-5] ^= 1
+	return job
+}
+
+// previewBlob returns the ID of the blob for the [Preview] of a dry run.
+func previewBlob(job entity.ID) entity.ID {
+	job[len(job)-5] ^= 2
+	return job
 }
 
 // checkFileQuota returns an error if the application already has the maximum number of job files,
@@ -188,6 +146,12 @@ func finishJobOp(v *storage.View, task *entity.Task, cause error, keep bool, war
 	if keep {
 		op.Then[0] = command.ScheduleTask{ID: entity.DropBlobTask(task.App, job.ID), NotBefore: time.Now().Add(exportRetention).UnixMilli()}
 	}
+	if job.Kind == entity.JobImport {
+		op.Then = append(op.Then, command.DropBlob{Blob: textBlob(job.ID)})
+	}
+	if job.Kind == entity.JobImport && cause != nil {
+		op.Then = append(op.Then, command.DropBlob{Blob: previewBlob(job.ID)})
+	}
 	return op, err
 }
 
@@ -231,4 +195,12 @@ func (f *storedFile) ReadAt(p []byte, offset int64) (n int, err error) {
 		n += copied
 	}
 	return n, nil
+}
+
+// readPart returns up to size bytes at an offset, and reports whether they end the file.
+func (f *storedFile) readPart(offset int64, size int) (part []byte, isLast bool, err error) {
+	left := int64(f.Size) - offset // #nosec G115 -- at most maxFileBytes
+	part = make([]byte, min(left, int64(size)))
+	_, err = f.ReadAt(part, offset)
+	return part, left <= int64(size), err
 }

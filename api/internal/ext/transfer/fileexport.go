@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"cmp"
 	"context"
 	"mime"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/ext/transfer/rows"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -37,6 +39,7 @@ type fileExport struct {
 
 	Snapshot entity.ID `json:"Snapshot,omitzero"`  // ID of the snapshot, or zero before the first step
 	Surveyed uint64    `json:"Surveyed,omitempty"` // number of entities that the first pass has counted
+	Steps    uint64    `json:"Steps,omitempty"`    // number of applied steps of the second pass
 }
 
 type exportPhase byte
@@ -62,12 +65,17 @@ func (h *Handlers) StartFileExport(ctx context.Context, order JobRequest, body j
 		return JobStatus{}, fault.New(fault.IllegalArgument, "ql must be a string")
 	}
 	ex := fileExport{Query: text(body, "ql"), Format: format}
-	dialect, err := h.parseDialect(format, body)
+	dialect, err := parseDialect(format, body)
 	if err != nil {
 		return JobStatus{}, err
 	}
-	if ex.Layout, err = exportLayout(dialect); err != nil {
+	if ex.Layout, err = exportLayout(format, dialect); err != nil {
 		return JobStatus{}, err
+	}
+	if format == rows.XLSX {
+		if err := h.requireProtocol(uint32(protocol.TableImports), "an export job for a workbook"); err != nil {
+			return JobStatus{}, err
+		}
 	}
 	err = h.read(ctx, app.Number, func(v *storage.View) error {
 		f, err := h.newResultSet(v, app.Number, text(body, "collection"), ex.Query)
@@ -122,7 +130,13 @@ func (h *Handlers) FileExportStep(ctx context.Context, task *entity.Task, host b
 
 // exportFrom runs the next step of an export whose file has the given size.
 func (h *Handlers) exportFrom(ctx context.Context, from *snapshot, task *entity.Task, ex *fileExport, size uint64) (background.Step, error) {
-	if ex.Snapshot != from.id {
+	// A step of a workbook cannot be repeated, because its compressor has advanced.
+	isRepeated := from.writer != nil && from.steps != ex.Steps
+	if ex.Snapshot != from.id || isRepeated {
+		if isRepeated {
+			from.id = entity.NewID()
+			from.writer = nil
+		}
 		ex.restart(from.id)
 		if size > 0 {
 			truncate := command.Together{First: command.DropBlob{Blob: task.ID}, Then: []command.Op{emptyFile(task.ID)}}
@@ -141,6 +155,11 @@ func (h *Handlers) exportFrom(ctx context.Context, from *snapshot, task *entity.
 	if ex.Phase == surveying {
 		return ex.survey(ctx, task, f, w)
 	}
+	if ex.Format == rows.XLSX {
+		w = cmp.Or(from.writer, w)
+		from.writer = w
+		from.steps = ex.Steps + 1
+	}
 	return ex.write(ctx, task, f, w, size)
 }
 
@@ -150,6 +169,7 @@ func (ex *fileExport) restart(snapshot entity.ID) {
 	ex.Phase = surveying
 	ex.Cursor = ""
 	ex.Surveyed = 0
+	ex.Steps = 0
 	ex.Layout = rows.Layout{DecimalComma: ex.DecimalComma}
 }
 
@@ -174,15 +194,19 @@ func (ex *fileExport) survey(ctx context.Context, task *entity.Task, f *resultSe
 // write appends the next page of entities to the file, whose current length is size.
 func (ex *fileExport) write(ctx context.Context, task *entity.Task, f *resultSet, w *rows.Writer, size uint64) (s background.Step, err error) {
 	var data []byte
-	if size == 0 {
+	if size == 0 && ex.Steps == 0 {
 		data = w.AppendHead(nil)
 	}
+	ex.Steps++
 	s.Done = task.Done
 	ex.Cursor, err = f.page(ctx, ex.Cursor, func(e *entity.Entity) (err error) {
 		s.Done++
 		data, err = w.Append(data, e)
 		return err
 	})
+	if err == nil && ex.Cursor == "" {
+		data = w.AppendTail(data)
+	}
 	end := size + uint64(len(data))
 	switch {
 	case err != nil:
@@ -215,8 +239,10 @@ func (h *Handlers) downloadExport(c *route.Call) (*wire.Response, error) {
 			return fault.New(fault.Conflict, "export has not finished")
 		}
 		format := rows.JSON
-		if strings.HasSuffix(j.Target, rows.CSV.Extension()) {
-			format = rows.CSV
+		for _, candidate := range rows.Formats {
+			if strings.HasSuffix(j.Target, candidate.Extension()) {
+				format = candidate
+			}
 		}
 		if resp, err = h.data.Send(req, app.Number, j.ID, &f.Blob, format.MediaType(), time.UnixMilli(j.Modified)); err == nil {
 			resp.Header("Content-Disposition", attachment(j.Target))

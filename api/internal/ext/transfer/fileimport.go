@@ -6,20 +6,16 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"io"
 	"math"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
-	"github.com/trellisdb/trellis/api/internal/base/background"
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
-	"github.com/trellisdb/trellis/api/internal/base/compiled"
 	"github.com/trellisdb/trellis/api/internal/base/document"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/ext/transfer/rows"
-	"github.com/trellisdb/trellis/api/internal/ext/validation"
 	"github.com/trellisdb/trellis/api/internal/usergrid/roles"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/index"
@@ -27,6 +23,7 @@ import (
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/internal/protocol"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -44,9 +41,15 @@ type fileImport struct {
 	Typed       bool          `json:"Typed"`
 	At          rows.Position `json:"At"`
 	Dialect     rows.Dialect  `json:"Dialect"`
-	Survey      rows.Survey   `json:"Survey"`            // first pass over a CSV file, which precedes the import
-	Exported    bool          `json:"Exported"`          // whether a row was exported by a server; see isExportedEntity
-	Renamed     bool          `json:"Renamed,omitempty"` // whether a column was renamed; see keepOriginals
+	Mapping     rows.Mapping  `json:"Mapping,omitzero"`
+	Text        decoding      `json:"Text,omitzero"`
+	Survey      rows.Survey   `json:"Table,omitzero"` // first pass over a table, which precedes the import
+	DryRun      bool          `json:"DryRun,omitempty"`
+	Valid       uint64        `json:"Valid,omitempty"` // number of rows that a dry run has accepted
+	// Unmapped lists the names in Mapping that no JSON record has had so far.
+	Unmapped []string `json:"Unmapped,omitempty"`
+	Exported bool     `json:"Exported"`          // whether a row was exported by a server; see isExportedEntity
+	Renamed  bool     `json:"Renamed,omitempty"` // whether a column was renamed; see keepOriginals
 	// Creates is true if the collection was unused when the first row was read. Repeats is true once
 	// the import has therefore allowed its names to repeat.
 	Creates bool `json:"Creates,omitempty"`
@@ -57,16 +60,19 @@ type fileImport struct {
 	Outline rows.Outline `json:"Outline,omitzero"` // first pass over a JSON file
 
 	// Key holds the sorted properties by which rows update entities. It is nil if all rows are new.
-	Key         []string    `json:"Key,omitempty"`
-	StoredTypes []rows.Type `json:"StoredTypes,omitempty"` // see describeColumns
-	Managed     bool        `json:"Managed,omitempty"`     // whether a column was ignored; see isServerValue
-	NeedsOwner  bool        `json:"NeedsOwner,omitempty"`  // whether rows must specify their owner; see mayHaveOwners
+	Key         []string           `json:"Key,omitempty"`
+	StoredTypes []rows.Type        `json:"StoredTypes,omitempty"` // see sampleColumns
+	StoredNames map[int]storedName `json:"StoredNames,omitempty"`
+	Managed     bool               `json:"Managed,omitempty"`    // whether a column was ignored; see isServerValue
+	NeedsOwner  bool               `json:"NeedsOwner,omitempty"` // whether rows must specify their owner; see mayHaveOwners
 
 	AllowRecreate bool `json:"AllowRecreate,omitempty"` // whether a row with a UUID may create an entity
 	AllowStale    bool `json:"AllowStale,omitempty"`    // whether a row may overwrite a later change
 	AllowWidening bool `json:"AllowWidening,omitempty"` // whether new accounts may have trusted values
 
-	accounts *accountRows // set by each step
+	// Each step sets these fields.
+	accounts   *accountRows
+	references *referenceRows
 }
 
 // warnExported reports the properties that are dropped from the rows that a server exported.
@@ -101,47 +107,26 @@ func (h *Handlers) StartFileImport(ctx context.Context, order JobRequest, body j
 	if slices.Contains(sideEffectCollections, typ.BuiltInName()) {
 		return JobStatus{}, fault.New(fault.IllegalArgument, "%s cannot be imported from a file; post them through the API instead%s", typ.Collection, typ.RenameHint())
 	}
-	format, err := parseFormat(body)
-	if err != nil {
+	im := &fileImport{Application: app.ID, Collection: typ.Collection}
+	if err := im.parseOptions(body); err != nil {
 		return JobStatus{}, err
+	}
+	if im.needsTableImports() {
+		if err := h.requireProtocol(uint32(protocol.TableImports), "an option of this import"); err != nil {
+			return JobStatus{}, err
+		}
+	}
+	if im.Format == rows.JSON {
+		im.Unmapped = im.Mapping.Unused()
 	}
 	size, err := strconv.ParseUint(string(body.Get("size")), 10, 64)
 	if err != nil || size == 0 || size > maxFileBytes {
 		return JobStatus{}, fault.New(fault.IllegalArgument, "file size must be between 1 and %d bytes", uint64(maxFileBytes))
 	}
-	typed := true
-	if v := body.Get("typed"); v != nil {
-		var isBool bool
-		typed, isBool = v.Bool()
-		if !isBool {
-			return JobStatus{}, fault.New(fault.IllegalArgument, `field "typed" must be true or false`)
-		}
-	}
-	dialect, err := h.parseDialect(format, body)
-	if err != nil {
-		return JobStatus{}, err
-	}
-	records, err := parseRecords(format, body)
-	if err != nil {
-		return JobStatus{}, err
-	}
-	outline := rows.Outline{Records: records}
 	if err := h.dir.SeedRoles(ctx, app.Application, app.Number); err != nil {
 		return JobStatus{}, err
 	}
-	key, err := h.parseKey(ctx, body, app.Number, typ)
-	if err != nil {
-		return JobStatus{}, err
-	}
-	allowRecreate, err := parseConsent(body, "allowRecreate")
-	if err != nil {
-		return JobStatus{}, err
-	}
-	allowStale, err := parseConsent(body, "allowStale")
-	if err != nil {
-		return JobStatus{}, err
-	}
-	allowWidening, err := parseConsent(body, "allowWidening")
+	im.Key, err = h.parseKey(ctx, body, app.Number, typ)
 	if err != nil {
 		return JobStatus{}, err
 	}
@@ -152,13 +137,14 @@ func (h *Handlers) StartFileImport(ctx context.Context, order JobRequest, body j
 	if err != nil {
 		return JobStatus{}, err
 	}
-	name := fault.Truncate(cmp.Or(text(body, "fileName"), typ.Collection+format.Extension()), maxMetadataString)
+	im.LastMigration = &latest
+	name := fault.Truncate(cmp.Or(text(body, "fileName"), typ.Collection+im.Format.Extension()), maxMetadataString)
 	job := entity.Job{Kind: entity.JobImport, Target: name, Collection: typ.Collection}
+	if im.DryRun {
+		job.Query = dryRunQuery
+	}
 	task := command.NewTask{Kind: entity.TaskImportFile, Total: size, NotBefore: time.Now().Add(uploadIdleTimeout).UnixMilli()}
-	return h.startWithFile(ctx, order, app, job, task, &fileImport{
-		Application: app.ID, Collection: typ.Collection, Format: format, Typed: typed, Dialect: dialect, LastMigration: &latest,
-		Outline: outline, Key: key, AllowRecreate: allowRecreate, AllowStale: allowStale, AllowWidening: allowWidening,
-	})
+	return h.startWithFile(ctx, order, app, job, task, im)
 }
 
 // checkImportSize returns a QuotaExceeded error if a file is larger than the application's quota.
@@ -172,231 +158,6 @@ func checkImportSize(v *storage.View, app entity.AppID, size uint64) error {
 		return fault.New(fault.QuotaExceeded, "file of %d bytes exceeds the application's storage quota of %d bytes", size, u.Quota)
 	}
 	return nil
-}
-
-// Upload writes the request body to an import's file, at the position given by the "offset"
-// parameter. It skips bytes that are already stored, so it is idempotent. The import starts once
-// the last byte has arrived. Upload returns a Conflict error if the offset exceeds the number of
-// bytes received so far.
-func (h *Handlers) Upload(req *wire.Request, app *wire.Application, job string) error {
-	at, err := strconv.ParseUint(cmp.Or(req.Query("offset"), "0"), 10, 63)
-	if err != nil {
-		return fault.New(fault.IllegalArgument, "offset must be a non-negative number of bytes")
-	}
-	u, err := h.readUploadState(req.Context(), app, job)
-	if err != nil {
-		return err
-	}
-	data, err := req.RawBody()
-	if err != nil {
-		return err
-	}
-	req.ResetDeadline() // Reset the deadline, because receiving the chunk may have taken longer than the request timeout.
-	end := at + uint64(len(data))
-	switch {
-	case end > u.size:
-		return fault.New(fault.IllegalArgument, "chunk exceeds the declared file size of %d bytes (ends at offset %d)", u.size, end)
-	case at > u.stored:
-		return fault.New(fault.Conflict, "offset %d is beyond the uploaded data; resume the upload at offset %d", at, u.stored)
-	}
-	for u.stored < end {
-		next := min(end, u.stored+batchBytes)
-		op := command.Together{
-			First: command.AppendBlob{Blob: u.job, Offset: u.stored, Data: data[u.stored-at : next-at]},
-			Then:  []command.Op{command.ScheduleTask{ID: u.job, NotBefore: time.Now().Add(uploadIdleTimeout).UnixMilli()}},
-		}
-		if next == u.size {
-			op.Then = []command.Op{command.ScheduleTask{ID: u.job}, progressOp(u.job, entity.JobImport)}
-		}
-		offset := u.stored
-		u.stored = next
-		_, err = h.do(req.Context(), app.Number, op)
-		if fault.Is(err, fault.Conflict) || fault.Is(err, fault.EntityNotFound) {
-			// An earlier attempt of this request may already have stored these bytes, so reload the
-			// upload's state.
-			rejection := err
-			u, err = h.readUploadState(req.Context(), app, job)
-			if err != nil {
-				return err
-			}
-			if u.stored == offset { // The task of the import has failed.
-				return rejection
-			}
-		} else if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// uploadState holds the number of bytes received for a job's file and the file's declared size.
-type uploadState struct {
-	job          entity.ID
-	stored, size uint64
-}
-
-func (h *Handlers) readUploadState(ctx context.Context, app *wire.Application, job string) (u uploadState, err error) {
-	err = h.withJob(ctx, app.Number, entity.JobImport, app.Organization, job, func(v *storage.View, j *entity.Job) error {
-		switch {
-		case j.Collection == "":
-			return fault.New(fault.IllegalArgument, "this import was created for an object store and does not accept uploads")
-		case j.State == entity.JobFailed:
-			return fault.New(fault.Conflict, "import has failed: %s", j.Message)
-		}
-		f, _, err := tables.JobFiles.In(app.Number).Of(j.ID).Get(v, 0)
-		u = (uploadState{j.ID, f.Size, f.Size})
-		if err != nil {
-			return err
-		}
-		if j.State != entity.JobCreated {
-			return nil
-		}
-		stored, err := openFile(v, app.Number, j.ID)
-		u.stored = stored.Size
-		return err
-	})
-	return u, err
-}
-
-// FileImportStep imports the next rows of an uploaded file. Each task step is applied exactly once,
-// so no row is written or counted twice.
-func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host background.Host) (background.Step, error) {
-	return fileStep(ctx, h, task, host, func(body *fileImport, f *storedFile) (s background.Step, err error) {
-		if f.Size < task.Total {
-			return s, fault.New(fault.IllegalArgument, "upload stopped after %d of %d bytes; nothing was imported", f.Size, task.Total)
-		}
-		if err := checkNotMigrated(f.view, f.app, body.Collection, body.LastMigration); err != nil {
-			return s, err
-		}
-		if err := checkNotMigrating(f.view, f.app, body.Collection); err != nil {
-			return s, err
-		}
-		if body.Format == rows.CSV && !body.Survey.Done {
-			return background.Step{Done: task.Done}, body.Survey.Advance(f, body.Dialect, surveyBytes)
-		}
-		if body.Format == rows.JSON && body.At == (rows.Position{}) {
-			if err := body.Outline.Advance(f, surveyBytes); err != nil {
-				return background.Step{Done: task.Done}, err
-			}
-			if !body.Outline.Done {
-				return background.Step{Done: task.Done}, nil
-			}
-		}
-		renames, err := f.view.Renames(f.app)
-		if err != nil {
-			return s, err
-		}
-		typ, err := supportedType(body.Collection, renames)
-		if err != nil {
-			return s, err
-		}
-		if body.Key != nil {
-			key, err := findRowKey(f.view, f.app, typ, body.Key)
-			if err != nil {
-				return s, err
-			}
-			if key.IsBuilding {
-				return background.Step{Idle: true, NotBefore: time.Now().Add(time.Second)}, nil
-			}
-			if key.Constraint != nil && key.Constraint.NameKey && body.At == (rows.Position{}) {
-				body.NeedsOwner, err = h.mayHaveOwners(ctx, f, body.Collection)
-				if err != nil {
-					return s, err
-				}
-			}
-		}
-		r, err := h.newReader(ctx, f, typ, body)
-		if err != nil {
-			return s, err
-		}
-		p := &planner{options: &options{now: time.Now().UnixMilli(), batchSize: host.BatchSize, renames: renames}}
-		h.installCallbacks(ctx, App{Number: task.App, ID: body.Application}, p.options)
-		start := body.At
-		if start == (rows.Position{}) && !body.Creates && !typ.Default && body.Key == nil {
-			state, err := readCollectionState(f.view, f.app, typ.Collection)
-			if err != nil {
-				return s, err
-			}
-			body.Creates = state.isUnused()
-		}
-		var declared *model.Paths // The initial settings, such as an owner, must not reject a column.
-		if body.Creates {
-			if declared, err = compiled.InitialPaths(f.view, f.app, typ.Collection); err != nil {
-				return s, err
-			}
-		}
-		body.accounts, err = h.newAccountRows(ctx, f.view, f.app, typ)
-		if err != nil {
-			return s, err
-		}
-		b, err := body.next(ctx, r, typ, declared, p)
-		if errors.Is(err, io.EOF) {
-			var skipped []string
-			if body.Key == nil { // An import with a key runs all functions.
-				skipped, err = p.options.skippedFunctions(f.view, typ.Collection)
-				if err != nil {
-					return s, err
-				}
-			}
-			warnings := slices.Concat(body.warnings(), r.Warnings(), skipped)
-			s.Finish = true
-			s.Effect, err = finishJobOp(f.view, task, nil, false, warnings...)
-			return s, err
-		}
-		if err != nil {
-			return s, err
-		}
-		if op, ok := b.op.(*command.ImportEntities); ok && body.Creates && !body.Repeats {
-			change, err := allowRepeatedNames(f.view, f.app, op)
-			if err != nil {
-				body.At, body.Repeats = start, true
-				return background.Step{Done: task.Done, Effect: change}, err
-			}
-			if change != nil {
-				body.At, body.Repeats = start, true // The next step reads the same rows again.
-				return background.Step{Done: task.Done, Effect: change}, nil
-			}
-		}
-		s.Done = uint64(body.At.Offset) // #nosec G115 -- not negative
-		note := command.JobNote{Job: task.ID, Position: s.Done, Lines: body.At.Line, Rejected: b.rejected}
-		switch op := b.op.(type) {
-		case *command.ImportEntities:
-			op.Note = note
-			s.Effect = *op
-		case *command.UpsertRows:
-			op.Note = note
-			s.Effect = *op
-		default:
-			s.Effect = command.NoteJob{Note: note}
-			return s, nil
-		}
-		s.Propose = func(ctx context.Context, cmd command.Command) (command.Outcome, error) {
-			ctx, cancel := context.WithTimeout(ctx, jobTimeout)
-			defer cancel()
-			cmd.OnBehalfOf.Kind = command.ActorAdmin
-			out, err := h.cluster.Propose(ctx, task.App, cmd)
-			if out.Fault != nil && out.Fault.Code == fault.TooManyRequests {
-				// The queue of triggers is full. Unlike this code, Overloaded never ends the task.
-				out.Fault = fault.New(fault.Overloaded, "%s", out.Fault.Message)
-			}
-			return out, err
-		}
-		return s, nil
-	})
-}
-
-// newReader returns a reader for the rows that an import has not processed yet.
-func (h *Handlers) newReader(ctx context.Context, f *storedFile, typ *schema.Type, im *fileImport) (*rows.Reader, error) {
-	cfg := &rows.Config{Outline: im.Outline, Dialect: im.Dialect, Survey: im.Survey, Typed: im.Typed, Updates: im.Key != nil}
-	cfg.Declare = func(columns []rows.Column) error {
-		if cfg.Updates {
-			if err := h.describeColumns(ctx, f, im, columns); err != nil {
-				return err
-			}
-		}
-		return h.declareColumns(ctx, f, typ, columns)
-	}
-	return rows.NewReader(f, im.Format, cfg, im.At)
 }
 
 // warnings returns the changes that the import has made in order to keep the rows.
@@ -469,54 +230,6 @@ func rejectsName(v *storage.View, app entity.AppID, s *entity.Settings, op *comm
 	return false, nil
 }
 
-// declareColumns restricts each column to the types that the collection's built-in declarations and
-// its schema allow, and adopts the schema's spelling of the column's name.
-func (h *Handlers) declareColumns(ctx context.Context, f *storedFile, typ *schema.Type, columns []rows.Column) error {
-	var settings entity.Settings
-	id, exists, err := storage.ReadCollectionID(f.view, f.app, typ.Collection)
-	if err != nil {
-		return err
-	}
-	if exists {
-		if settings, err = storage.ReadSettings(f.view, f.app, id); err != nil {
-			return err
-		}
-	}
-	session := h.schemas.Start(ctx)
-	defer session.Close()
-	for i := range columns {
-		c := &columns[i]
-		if declared, ok := classTypes[typ.Class(c.Name)]; ok {
-			c.Type = declared
-		}
-		if settings.Schema == "" || schema.Dropped(c.Name) {
-			continue
-		}
-		property, err := session.Property(settings.Schema, c.Name)
-		if err != nil {
-			return err
-		}
-		var allowed rows.Type
-		for schemaType, columnType := range schemaTypes {
-			if property.Types&schemaType != 0 {
-				allowed |= columnType
-			}
-		}
-		c.Name, c.Type = property.Name, cmp.Or(c.Type&allowed, c.Type)
-	}
-	return nil
-}
-
-// The column types that correspond to the declared types of properties.
-var (
-	classTypes = map[schema.Class]rows.Type{
-		schema.String: rows.String, schema.Integer: rows.Number, schema.Boolean: rows.Boolean, schema.Label: rows.String | rows.Structured,
-	}
-	schemaTypes = map[validation.Types]rows.Type{
-		validation.Strings: rows.String, validation.Numbers: rows.Number, validation.Booleans: rows.Boolean, validation.Containers: rows.Structured,
-	}
-)
-
 // next builds a batch from the next rows of the uploaded file. It returns io.EOF if no rows remain.
 // See [keepOriginals] for declared.
 func (im *fileImport) next(ctx context.Context, r *rows.Reader, typ *schema.Type, declared *model.Paths, p *planner) (*batch, error) {
@@ -534,7 +247,7 @@ func (im *fileImport) next(ctx context.Context, r *rows.Reader, typ *schema.Type
 		if err := memory.Grow(ctx, min(decodedGrowth*len(row.JSON), maxRowMemory)); err != nil {
 			return nil, err
 		}
-		err = im.addRow(p, b, typ, declared, row)
+		err = im.addRow(ctx, p, b, typ, declared, row)
 		memory.Release()
 		if errors.Is(err, errFull) {
 			break
@@ -551,7 +264,7 @@ func (im *fileImport) next(ctx context.Context, r *rows.Reader, typ *schema.Type
 }
 
 // addRow adds a row to a batch. Unless the import has a key, the row becomes a new entity.
-func (im *fileImport) addRow(p *planner, b *batch, typ *schema.Type, declared *model.Paths, row rows.Row) (err error) {
+func (im *fileImport) addRow(ctx context.Context, p *planner, b *batch, typ *schema.Type, declared *model.Paths, row rows.Row) (err error) {
 	if row.Fault != nil {
 		return row.Fault
 	}
@@ -562,11 +275,15 @@ func (im *fileImport) addRow(p *planner, b *batch, typ *schema.Type, declared *m
 	if err != nil {
 		return err
 	}
+	row.JSON, err = im.references.resolved(ctx, row.JSON, b.op != nil)
+	if err != nil {
+		return err
+	}
 	if im.Key != nil {
 		return im.addKeyedRow(p, b, typ, row)
 	}
 	// Skip this for invalid JSON, which addEntity reports below.
-	if wire.CheckJSON(row.JSON) == nil && jsontext.First(row.JSON) == '{' {
+	if isObject(row.JSON) {
 		if err := checkRowSize(row.JSON); err != nil {
 			return err
 		}

@@ -37,6 +37,7 @@ type JobStatus struct {
 	Query      string `json:"ql,omitempty"`
 	Files      uint32 `json:"files" doc:"number of files found so far"`
 	Message    string `json:"errorMessage,omitempty"`
+	DryRun     bool   `json:"dryRun,omitempty"`
 	*Progress
 }
 
@@ -51,6 +52,7 @@ type Progress struct {
 	// the file has already been deleted.
 	Expires int64      `json:"expires,omitempty" doc:"Unix milliseconds"`
 	File    FileStatus `json:"file"`
+	Preview *Preview   `json:"preview,omitempty" doc:"result of a finished dry run, which is kept for an hour; omitted in lists"`
 }
 
 // FileStatus is the API representation of one file of a job.
@@ -181,6 +183,9 @@ func (h *Handlers) Jobs(ctx context.Context, app entity.AppID, kind entity.JobKi
 func (h *Handlers) Job(ctx context.Context, app entity.AppID, kind entity.JobKind, organization entity.ID, text string) (status JobStatus, err error) {
 	err = h.withJob(ctx, app, kind, organization, text, func(v *storage.View, job *entity.Job) (err error) {
 		status, err = currentStatus(v, app, job)
+		if err == nil && status.DryRun {
+			status.Preview, err = readPreview(v, app, job.ID)
+		}
 		return err
 	})
 	return status, err
@@ -303,11 +308,19 @@ func typeOf(j *entity.Job) string {
 	return "import"
 }
 
+// dryRunQuery marks the job of a dry run. Other imports have no query.
+const dryRunQuery = "dry run"
+
 func statusOf(j *entity.Job) JobStatus {
-	return JobStatus{
+	status := JobStatus{
 		UUID: j.ID.String(), Type: typeOf(j), State: j.State.String(), Created: j.Created, Modified: j.Modified,
 		Target: j.Target, Collection: j.Collection, Query: j.Query, Files: j.Files, Message: j.Message,
 	}
+	if j.Kind == entity.JobImport && j.Query == dryRunQuery {
+		status.DryRun = true
+		status.Query = ""
+	}
+	return status
 }
 
 func fileStatusOf(j *entity.Job, f *entity.JobFile) FileStatus {

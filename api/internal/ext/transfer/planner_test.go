@@ -165,7 +165,7 @@ func TestLargeRowIsRejectedBeforeRenaming(t *testing.T) {
 	}
 	for _, members := range []string{strings.Repeat(`"a":0,`, 1<<17), `"a":"` + strings.Repeat("x", command.MaxEntity) + `",`} {
 		var im fileImport
-		err := im.addRow(&planner{options: &options{now: 1}}, &batch{}, typ, nil, rows.Row{JSON: []byte("{" + members + `"a":0}`)})
+		err := im.addRow(t.Context(), &planner{options: &options{now: 1}}, &batch{}, typ, nil, rows.Row{JSON: []byte("{" + members + `"a":0}`)})
 		if !fault.Is(err, fault.EntityTooLarge) || im.Renamed {
 			t.Errorf("%.12s: error %v, renamed %t", members, err, im.Renamed)
 		}

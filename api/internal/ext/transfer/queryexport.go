@@ -27,11 +27,8 @@ const exportPageSize = 1000
 // request's query. Related data, such as files and connections, is not included.
 func (h *Handlers) ExportQuery(req *wire.Request, app *wire.Application, collection string, format rows.Format) (*wire.Response, error) {
 	dialect := rows.Dialect{Encoding: req.Query("encoding"), Separator: req.Query("separator"), Decimal: req.Query("decimal")}
-	layout, err := exportLayout(dialect)
+	layout, err := exportLayout(format, dialect)
 	if err != nil {
-		return nil, err
-	}
-	if err := checkDialect(format, dialect); err != nil {
 		return nil, err
 	}
 	return h.streamResponse(req, app, func(view *storage.View) (exportFile, error) {
@@ -45,7 +42,7 @@ func (h *Handlers) ExportQuery(req *wire.Request, app *wire.Application, collect
 		// an HTTP error status.
 		nextCursor, err := f.page(req.Context(), "", w.Survey)
 		return exportFile{f.request.From.Name + format.Extension(), format.MediaType(), func(ctx context.Context, out io.Writer) error {
-			if format == rows.CSV && nextCursor != "" {
+			if format != rows.JSON && nextCursor != "" {
 				if err := f.each(ctx, nextCursor, w.Survey); err != nil {
 					return err
 				}
@@ -54,12 +51,16 @@ func (h *Handlers) ExportQuery(req *wire.Request, app *wire.Application, collect
 			if _, err := out.Write(line); err != nil {
 				return err
 			}
-			return f.each(ctx, "", func(e *entity.Entity) (err error) {
+			err := f.each(ctx, "", func(e *entity.Entity) (err error) {
 				if line, err = w.Append(line[:0], e); err == nil {
 					_, err = out.Write(line)
 				}
 				return err
 			})
+			if err == nil {
+				_, err = out.Write(w.AppendTail(nil))
+			}
+			return err
 		}}, err
 	})
 }
@@ -73,6 +74,7 @@ type resultSet struct {
 
 	labels     []string               // names of the selected columns
 	projection *projection.Projection // nil if the query selects whole entities
+	joins      []joinedColumn
 }
 
 // maxSelectedBytes is the maximum size of the selected values of one entity. It exceeds the size of
@@ -115,8 +117,14 @@ func (h *Handlers) newResultSet(view *storage.View, app entity.AppID, collection
 		App: app, From: entities.SourceOf(id, typ), For: query.Unrestricted, Query: q, OldestFirst: true,
 		Limit: exportPageSize, Inner: entities.AnyInnerSource,
 	}}
+	if err != nil {
+		return nil, err
+	}
+	if err := f.findJoins(columns); err != nil {
+		return nil, err
+	}
 	f.project(columns)
-	return f, err
+	return f, nil
 }
 
 // labeledColumns returns the columns that a query selects. A column without a label gets its path.
@@ -146,7 +154,7 @@ func (f *resultSet) project(columns []ql.Column) {
 	f.projection = projection.Of(&ql.Query{Columns: columns, Labeled: true})
 	// Columns can repeat a property, so limit a page by the size of its result.
 	copies := map[string]int{} // number of columns within each top-level property
-	maxCopies, labelBytes := 1, 0
+	maxCopies, labelBytes := 1, len(f.joins)*maxJoinedBytes
 	for _, c := range columns {
 		f.labels = append(f.labels, c.Label)
 		labelBytes += len(c.Label)
@@ -170,6 +178,10 @@ func (f *resultSet) newWriter(format rows.Format, layout rows.Layout) *rows.Writ
 func (f *resultSet) reduce(e *entity.Entity) (*entity.Entity, error) {
 	if f.projection == nil {
 		return e, nil
+	}
+	e, err := f.join(e)
+	if err != nil {
+		return nil, err
 	}
 	defer f.projection.Reset(f.projection.Mark())
 	object, err := f.projection.ReduceStored(e, f.request.From.Type, func(size int) error {

@@ -7,6 +7,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/ext/transfer/rows"
+	"github.com/trellisdb/trellis/api/internal/ext/transfer/xlsx"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/fault"
@@ -42,8 +43,8 @@ func (h *Handlers) Routes() []route.Route {
 		Pattern: "POST " + route.App + "/imports", Handle: h.startImport, Flags: route.Lenient, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: "import.create",
 		Doc: "Creates an import that waits for a file upload and then runs in the background. It requires `collection`, `format` " +
-			"(csv or json) and `size`. For CSV, `encoding`, `separator` and `decimal` override the detected format, and " +
-			"`\"typed\": false` disables type inference. For a JSON object, `records` selects the array to import. " +
+			"and `size`. If the file is ambiguous, the job fails before it stores anything, and names the field that it needs. " +
+			"With `dryRun`, it stores nothing, and finishes with a `preview`. " +
 			"Imports from S3 are not supported.",
 		Request: importRequest{}, Response: entityList[JobStatus]{},
 		Example: `{"collection": "items", "format": "csv", "size": 1024}`,
@@ -77,7 +78,7 @@ func (h *Handlers) Routes() []route.Route {
 	}, {
 		Pattern: "POST " + route.App + "/exports", Handle: h.startFileExport, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: "export.create",
-		Doc: "Exports the results of a query to a CSV or JSON Lines file, in the background. If `decimal` is a comma, a CSV file has " +
+		Doc: "Exports the results of a query to a CSV, .xlsx or JSON Lines file, in the background. If `decimal` is a comma, a CSV file has " +
 			"semicolons and decimal commas.",
 		Request: exportRequest{}, Response: entityList[JobStatus]{},
 		Example: `{"collection": "items", "format": "csv", "ql": "price < 4"}`,
@@ -93,12 +94,12 @@ func (h *Handlers) Routes() []route.Route {
 		Pattern: "GET " + route.App + "/exports/{job}/data", Handle: h.downloadExport, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: "export.download", Flags: route.Download,
 		Doc:    "Downloads the file of an export. The file is available for one day after the export finishes.",
-		Params: route.DownloadParams{}, Response: route.Media("text/csv", "application/x-ndjson"),
+		Params: route.DownloadParams{}, Response: route.Media("text/csv", "application/x-ndjson", xlsx.MediaType),
 	}, {
 		Pattern: "GET " + route.InApp + "/export", Handle: h.exportApplication,
 		Allow: route.FullAccess | route.APIKeys, Audit: "export.create", Flags: route.Download,
 		Doc:    "Downloads all data of the application as newline-delimited JSON, or only the entities of one collection.",
-		Params: downloadParams{}, Response: route.Media("application/zip", "application/x-ndjson", "text/csv"),
+		Params: downloadParams{}, Response: route.Media("application/zip", "application/x-ndjson", "text/csv", xlsx.MediaType),
 	}}
 }
 
@@ -112,15 +113,15 @@ func (h *Handlers) exportApplication(c *route.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	switch format := rows.Format(strings.ToLower(c.Req.Query("format"))); format {
-	case rows.JSON, rows.CSV:
+	case rows.JSON, rows.CSV, rows.XLSX:
 		c.Req.Audit.Detail = withoutHashes
 		return h.ExportQuery(c.Req, c.Req.App, c.Req.Query("collection"), format)
 	case "", "zip", "ndjson":
 		if (&entities.Params{URLQuery: c.Req}).Text() != "" {
-			return nil, fault.New(fault.IllegalArgument, "a query requires the format json or csv; other exports always include all entities")
+			return nil, fault.New(fault.IllegalArgument, "a query requires the format json, csv or xlsx; other exports always include all entities")
 		}
 	default:
-		return nil, fault.New(fault.IllegalArgument, "unknown export format %q; must be zip, ndjson, json or csv", fault.Ellipsize(string(format), 20))
+		return nil, fault.New(fault.IllegalArgument, "unknown export format %q; must be zip, ndjson, json, csv or xlsx", fault.Ellipsize(string(format), 20))
 	}
 	o, err := parseExportOptions(c)
 	if err != nil {

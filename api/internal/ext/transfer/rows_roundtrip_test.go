@@ -2,7 +2,6 @@ package transfer_test
 
 import (
 	"bytes"
-	"encoding/binary"
 	"encoding/csv"
 	"encoding/json"
 	"regexp"
@@ -22,6 +21,7 @@ var awkwardText = rapid.OneOf(rapid.StringN(1, 8, -1), rapid.Custom(func(t *rapi
 	parts := []string{
 		"0", "1", "234", "e", "E+", ".", ",", ";", "|", "'", `"`, " ", "\t", "\r", "\n", "\u00a0", "\ufeff", "=", "-", "−", "+", "@",
 		"true", "WAHR", "null", "[]", "{}", "a", "ü", ":number", ":mixed", "sep=",
+		"n/a", "1/15/2026", "2026-01-15", "$", "%", "(", "_x000D_", "_x0041", "\x00",
 	}
 	return strings.Join(rapid.SliceOfN(rapid.SampledFrom(parts), 1, 4).Draw(t, "parts"), "")
 }))
@@ -58,11 +58,21 @@ func checkRoundTrip(t *rapid.T) {
 		}
 	}
 	comma := rapid.Bool().Draw(t, "comma")
-	file := exportRows(t, want, comma)
+	file := exportRows(t, rows.CSV, want, comma)
 	for _, file := range []string{file, resave(t, file, comma)} {
-		if d := cmp.Diff(want, load(t, file, len(want))); d != "" {
+		if d := cmp.Diff(want, load(t, file, rows.CSV, len(want))); d != "" {
 			t.Fatalf("%q (-want +got):\n%s", file, d)
 		}
+	}
+	sheet, err := sheetText(exportRows(t, rows.XLSX, want, false))
+	check(t, err)
+	sameFloat := cmp.Comparer(func(a, b json.Number) bool {
+		x, _ := a.Float64()
+		y, _ := b.Float64()
+		return a == b || (x == y && strings.ContainsAny(string(a+b), ".eE"))
+	})
+	if d := cmp.Diff(want, load(t, sheet, rows.XLSX, len(want)), sameFloat); d != "" {
+		t.Fatalf("workbook %q (-want +got):\n%s", sheet, d)
 	}
 }
 
@@ -73,8 +83,8 @@ func check(t *rapid.T, err error) {
 	}
 }
 
-func exportRows(t *rapid.T, objects []map[string]any, comma bool) string {
-	w := rows.NewWriter(rows.CSV, "item", rows.Layout{DecimalComma: comma})
+func exportRows(t *rapid.T, format rows.Format, objects []map[string]any, comma bool) string {
+	w := rows.NewWriter(format, "item", rows.Layout{DecimalComma: comma})
 	entities := make([]entity.Entity, len(objects))
 	var err error
 	for i := range objects {
@@ -87,16 +97,14 @@ func exportRows(t *rapid.T, objects []map[string]any, comma bool) string {
 		file, err = w.Append(file, &entities[i])
 		check(t, err)
 	}
-	return string(file)
+	return string(w.AppendTail(file))
 }
 
-var (
-	formula = regexp.MustCompile(`^\s*([=+@]|-[^0-9])`)
-	padded  = regexp.MustCompile(`^0+[0-9]+$`)
-)
+// formula matches a formula at the start of a cell, or after any separator within it.
+var formula = regexp.MustCompile(`^ *[=+@-][a-z]|(^|[,;\t\r\n])[" ]*(=|[+@-][^,;\t\r\n]*\()`)
 
-// resave imitates a spreadsheet, which translates booleans, drops leading zeros and saves the table
-// as UTF-16 with a line that announces the separator. It fails the test if a cell is a formula.
+// resave imitates a spreadsheet, which quotes every cell and saves the table with a line that
+// announces the separator. It fails the test if a cell is a formula.
 func resave(t *rapid.T, file string, comma bool) string {
 	const carriageReturn = "<CR>" // encoding/csv would remove it from line endings within cells.
 	r := csv.NewReader(strings.NewReader(strings.ReplaceAll(strings.TrimPrefix(file, "\ufeff"), "\r", carriageReturn)))
@@ -108,27 +116,25 @@ func resave(t *rapid.T, file string, comma bool) string {
 	lines := []string{"\ufeffsep=" + string(r.Comma)}
 	for _, row := range table {
 		for i, cell := range row {
-			switch {
-			case formula.MatchString(cell):
+			if formula.MatchString(strings.ReplaceAll(cell, carriageReturn, "\r")) {
 				t.Fatalf("%q is a formula", cell)
-			case strings.EqualFold(cell, "true"):
-				cell = "VRAI"
-			case padded.MatchString(cell):
-				cell = cell[1:]
 			}
 			row[i] = `"` + strings.NewReplacer(`"`, `""`, carriageReturn, "\r").Replace(cell) + `"`
 		}
 		lines = append(lines, strings.Join(row, string(r.Comma)))
 	}
-	return encodeUTF16(binary.LittleEndian, strings.Join(lines, "\r\n"))
+	return strings.Join(lines, "\r\n")
 }
 
 // load returns the first n rows of a file without the system properties.
-func load(t *rapid.T, file string, n int) []map[string]any {
-	s, err := survey(file, rows.Dialect{}, 1<<20)
+func load(t *rapid.T, file string, format rows.Format, n int) []map[string]any {
+	s, err := survey(file, format, rows.Dialect{Quoting: "strict"}, 1<<20)
 	check(t, err)
-	r, err := rows.NewReader(strings.NewReader(file), rows.CSV, &rows.Config{Survey: s, Typed: true}, rows.Position{})
+	r, err := rows.NewReader(strings.NewReader(file), &rows.Config{Format: format, Survey: s, Typed: true}, rows.Position{})
 	check(t, err)
+	for _, question := range r.Questions() {
+		t.Fatalf("%q: %v", file, question)
+	}
 	objects := make([]map[string]any, n)
 	for i := range objects {
 		row, err := r.Next()

@@ -15,10 +15,11 @@ func FuzzUpdatesAndMembers(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, file string) {
 		cfg := &rows.Config{Typed: true, Updates: true, Outline: rows.Outline{Records: "*"}}
-		cfg.Survey, _ = survey(file, rows.Dialect{}, 1<<30) // NewReader reports the same errors.
+		cfg.Survey, _ = survey(file, rows.CSV, rows.Dialect{}, 1<<30) // NewReader reports the same errors.
 		_ = cfg.Outline.Advance(strings.NewReader(file), 1<<30)
 		for _, format := range []rows.Format{rows.CSV, rows.JSON} {
-			r, err := rows.NewReader(strings.NewReader(file), format, cfg, rows.Position{})
+			cfg.Format = format
+			r, err := rows.NewReader(strings.NewReader(file), cfg, rows.Position{})
 			for err == nil {
 				var row rows.Row
 				row, err = r.Next()

@@ -18,7 +18,6 @@ import (
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
-	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/revision"
 	"github.com/trellisdb/trellis/storage"
@@ -66,22 +65,6 @@ func (h *Handlers) parseKey(ctx context.Context, body jsontext.Value, app entity
 	return key, err
 }
 
-// parseConsent returns a boolean field of a request that lets the rows with a key do more.
-func parseConsent(body jsontext.Value, field string) (bool, error) {
-	value := body.Get(field)
-	if value == nil {
-		return false, nil
-	}
-	isAllowed, isBool := value.Bool()
-	if !isBool {
-		return false, fault.New(fault.IllegalArgument, "field %q must be true or false", field)
-	}
-	if isAllowed && field != "allowWidening" && body.Get("key") == nil {
-		return false, fault.New(fault.IllegalArgument, `field %q requires the field "key"`, field)
-	}
-	return isAllowed, nil
-}
-
 // findRowKey is like [revision.FindRowKey] for the current settings of a collection.
 func findRowKey(v *storage.View, app entity.AppID, typ *schema.Type, key []string) (revision.RowKey, error) {
 	s, _, err := storage.SettingsByName(v, app, typ.Collection)
@@ -108,58 +91,6 @@ func (h *Handlers) mayHaveOwners(ctx context.Context, f *storedFile, collection 
 		return true, nil
 	}
 	return found || cursor != "", err
-}
-
-// describeColumns checks that a CSV file has the columns of the key, and sets the stored type of
-// each column. It samples the collection only once, so that all rows get the same types.
-func (h *Handlers) describeColumns(ctx context.Context, f *storedFile, im *fileImport, columns []rows.Column) (err error) {
-	for _, name := range im.Key {
-		isKey := func(c rows.Column) bool { return casefold.Equal(c.Name, name) }
-		isOptional := name == "owner" && slices.Equal(im.Key, ownedNameKey)
-		if !slices.ContainsFunc(columns, isKey) && !isOptional {
-			return fault.New(fault.IllegalArgument, "first line of the file must have the column %.100q of the key", name)
-		}
-	}
-	if len(im.StoredTypes) != len(columns) {
-		im.StoredTypes, err = h.sampleTypes(ctx, f, im.Collection, columns)
-		if err != nil {
-			return err
-		}
-	}
-	for i := range columns {
-		columns[i].Stored = im.StoredTypes[i]
-	}
-	return nil
-}
-
-// sampleTypes returns the types that each column has in the first page of a collection.
-func (h *Handlers) sampleTypes(ctx context.Context, f *storedFile, collection string, columns []rows.Column) ([]rows.Type, error) {
-	set, err := h.newResultSet(f.view, f.app, collection, "")
-	if err != nil {
-		return nil, err
-	}
-	var selected []ql.Column
-	positions := map[string]int{}
-	for i, c := range columns {
-		if !schema.Dropped(c.Name) {
-			selected = append(selected, ql.Column{Label: c.Name, Property: c.Name})
-			positions[c.Name] = i
-		}
-	}
-	set.project(selected)
-	types := make([]rows.Type, len(columns))
-	if len(selected) == 0 {
-		return types, nil
-	}
-	_, err = set.page(ctx, "", func(e *entity.Entity) error {
-		for m := range jsontext.Members(e.JSON) {
-			if !jsontext.IsEmpty(m.Value) {
-				types[positions[m.Name()]] |= rows.TypeOf(m.Value)
-			}
-		}
-		return nil
-	})
-	return types, err
 }
 
 // addKeyedRow adds a row to a batch as an update, and as the entity to create if its key is unused.

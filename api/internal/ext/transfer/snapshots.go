@@ -5,6 +5,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trellisdb/trellis/api/internal/ext/transfer/rows"
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/tables"
@@ -14,19 +16,28 @@ import (
 // when its export continues on another node.
 const snapshotIdleTime = 5 * time.Minute
 
-// snapshot is the view from which all steps of an export job read.
+// snapshot is the state of a job that exists only on its node. All steps of an export, and of the
+// conversion of a workbook, read from its view.
 type snapshot struct {
 	id     entity.ID // identifies the view in the task's body
 	app    entity.AppID
 	view   *storage.View
 	expiry *time.Timer // runs while the snapshot is in [snapshots]
+
+	budget     *fairshare.ResourceBudget // memory of the conversion, or nil
+	conversion *conversion
+	writer     *rows.Writer // writer of an exported workbook, which cannot be resumed from the task
+	steps      uint64       // number of steps in which the writer has been used
 }
 
 func (s *snapshot) close() {
 	_ = s.view.Close() // The reads have already reported any error.
+	if s.budget != nil {
+		s.budget.Close()
+	}
 }
 
-// snapshots keeps the snapshots of export jobs between their steps. The zero value is ready to use,
+// snapshots keeps the snapshots of jobs between their steps. The zero value is ready to use,
 // and is safe for concurrent use.
 type snapshots struct {
 	mu struct {

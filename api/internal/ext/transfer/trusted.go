@@ -4,7 +4,6 @@ import (
 	"context"
 	"strings"
 
-	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
@@ -100,11 +99,7 @@ func (a *accountRows) checkNew(object []byte, confirmed bool) *fault.Error {
 
 // respelled returns a row whose username and address are spelled as in a request.
 func (a *accountRows) respelled(row []byte) ([]byte, error) {
-	if a == nil || a.respell == nil {
-		return row, nil
-	}
-	isObject := wire.CheckJSON(row) == nil && jsontext.First(row) == '{'
-	if !isObject {
+	if a == nil || a.respell == nil || !isObject(row) {
 		return row, nil
 	}
 	var respelled jsontext.Builder

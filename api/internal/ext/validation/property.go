@@ -1,6 +1,8 @@
 package validation
 
 import (
+	"strings"
+
 	"github.com/santhosh-tekuri/jsonschema/v6"
 )
 
@@ -9,47 +11,64 @@ type Types uint8
 
 // JSON types other than null.
 const (
-	Strings Types = 1 << iota
+	Strings Types = 1 << iota // strings without one of the following two formats
+	Dates                     // strings with the format date
+	Times                     // strings with the format date-time
 	Numbers
 	Booleans
 	Containers // arrays and objects
 
-	anyType = Strings | Numbers | Booleans | Containers
+	anyString = Strings | Dates | Times
+	anyType   = anyString | Numbers | Booleans | Containers
 )
 
-var typesByName = map[string]Types{"string": Strings, "number": Numbers, "integer": Numbers, "boolean": Booleans, "array": Containers, "object": Containers}
+var typesByName = map[string]Types{"string": anyString, "number": Numbers, "integer": Numbers, "boolean": Booleans, "array": Containers, "object": Containers}
 
-// Property describes a top-level property of a schema.
+// Property describes a property of a schema.
 type Property struct {
-	Name  string // name as the schema spells it
-	Types Types  // superset of the types that a valid value can have
+	Name   string // name or path as the schema spells it
+	IsPath bool
+	Types  Types // superset of the types that a valid value can have
 }
 
-// Property describes the top-level property with the given case-insensitive name. If the schema
-// does not declare the property, the name is returned unchanged. Property returns an Overloaded
-// error if the context is canceled.
-func (s *Session) Property(schema, name string) (Property, error) {
+// Property describes the property with the given case-insensitive name, which is a path if isPath is
+// true and the schema has no top-level property with that name. If the schema does not declare the
+// property, the name is returned unchanged. Property returns an Overloaded error if the context is
+// canceled.
+func (s *Session) Property(schema, name string, isPath bool) (Property, error) {
+	p := Property{name, isPath, anyType}
 	c, err := s.load(schema)
 	if err != nil {
-		return Property{name, anyType}, err
+		return p, err
 	}
 	if c.problem != "" {
-		return Property{name, anyType}, nil
+		return p, nil
 	}
-	if declared, ok := c.paths.Spelling(name); ok {
-		name = declared
+	segments := []string{name}
+	if isPath && c.root.Properties[name] == nil {
+		segments = strings.Split(name, ".")
 	}
-	values := typeFinder{own: ownTypes, known: map[*jsonschema.Schema]Types{}}
-	objects := typeFinder{known: map[*jsonschema.Schema]Types{}, own: func(object *jsonschema.Schema) Types {
-		if declared := object.Properties[name]; declared != nil {
+	segments = c.paths.Respell(segments)
+	return Property{strings.Join(segments, "."), len(segments) > 1, finderAt(segments).find(c.root)}, nil
+}
+
+// finderAt returns a finder for the types of the value at a path.
+func finderAt(segments []string) *typeFinder {
+	f := &typeFinder{own: ownTypes, known: map[*jsonschema.Schema]Types{}}
+	if len(segments) == 0 {
+		return f
+	}
+	values := finderAt(segments[1:])
+	f.own = func(object *jsonschema.Schema) Types {
+		if declared := object.Properties[segments[0]]; declared != nil {
 			return values.find(declared)
 		}
 		if additional, ok := object.AdditionalProperties.(*jsonschema.Schema); ok && len(object.PatternProperties) == 0 {
 			return values.find(additional)
 		}
 		return anyType
-	}}
-	return Property{name, objects.find(c.root)}, nil
+	}
+	return f
 }
 
 // typeFinder combines the types that a schema and its subschemas allow for the same value. It
@@ -93,6 +112,9 @@ func ownTypes(s *jsonschema.Schema) Types {
 			t |= typesByName[name]
 		}
 	}
+	if s.Format != nil && (s.Format.Name == "date" || s.Format.Name == "date-time") {
+		t &= ^anyString | map[string]Types{"date": Dates, "date-time": Times}[s.Format.Name]
+	}
 	if s.Enum != nil {
 		t &= typesOf(s.Enum.Values...)
 	}
@@ -107,7 +129,7 @@ func typesOf(values ...any) (t Types) {
 		switch v.(type) {
 		case nil:
 		case string:
-			t |= Strings
+			t |= anyString
 		case bool:
 			t |= Booleans
 		case []any, map[string]any:

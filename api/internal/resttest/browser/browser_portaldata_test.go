@@ -49,8 +49,25 @@ func TestBrowserPortalFiles(t *testing.T) {
 	load("lines", write("lines.jsonl", strings.Join(lines, "\n")), "600 imported.")
 	load("arrays", write("array.json", "[\n"+strings.Join(lines, ",\n")+",\n {\"name\": three}, 7]"), "600 imported, 2 skipped.")
 	v.see(`//dialog//td[.="601"]`)
-	load("prices", write("prices.csv", "name;price\nK\xe4se;1,5\n"), "1 imported.")
-	v.see(`//dialog//p[contains(., "read as Windows-1252")]`)
+
+	// Each question takes one step to answer, and the preview follows the user's changes.
+	v.open("#" + s.App + "/data/prices")
+	v.click("Import")
+	prices := write("prices.csv", "name;Preis;day;note\nK\xe4se;1,5;01.02.2026;x\n")
+	v.do(chromedp.SetUploadFiles(chromedp.CSS("[name=file]"), []string{prices}))
+	v.see(`//dialog//p[@role="alert"][starts-with(., "line 2 is not valid UTF-8")]`)
+	v.do(chromedp.SetValue(chromedp.CSS(".question [name=encoding]"), "windows-1252"))
+	v.click("Day, month, year")
+	v.see(`//dialog//td[.='"2026-02-01"']`)
+	v.do(chromedp.SetValue(chromedp.CSS(`[aria-label="Property for Preis"]`), "price"))
+	v.see(`//dialog//th[.="price"]`)
+	v.do(chromedp.Click(chromedp.Search(`//dialog//label[contains(., "note")]/input`)))
+	v.see(`//dialog//td[.="skipped"]`)
+	v.do(chromedp.Click(chromedp.CSS("dialog button.primary")))
+	v.see(`//dialog//span[@role="status"][.="1 imported."]`)
+	if got := apitest.Props(admin.OK("GET", "/prices", "").Entity()); got != `{"day":"2026-02-01","name":"Käse","price":1.5}` {
+		t.Errorf("imported %s", got)
+	}
 
 	v.open("#" + s.App + "/data/lines")
 	v.click("Download")
@@ -89,7 +106,6 @@ func TestBrowserPortalFiles(t *testing.T) {
 	v.open("#" + s.App + "/data/tables")
 	v.click("Download")
 	v.do(chromedp.Click(chromedp.CSS("[name=task]")))
-	v.see(`//dialog//p[contains(., "during the export")]`)
 	v.click("CSV")
 	v.see(`//dialog//h3[starts-with(., "tables.csv")]`)
 	v.open("#" + s.App + "/transfer")

@@ -252,19 +252,19 @@ func TestExportWithDecimalCommas(t *testing.T) {
 	waitForJob(w, out)
 	file := w.Must("GET", out+"/data", w.Admin, "").Body
 	streamed := w.Must("GET", "/acme/shop/export?collection=items&format=csv&decimal=,", w.Admin, "").Body
-	if file != streamed || !strings.HasPrefix(file, "\ufeffuuid;type;created;modified;zip;price;any:mixed\n") || !strings.Contains(file, ";'80331;1,234;1\n") {
+	if file != streamed || !strings.HasPrefix(file, "\ufeffuuid;type;created;modified;zip;price;any:mixed\n") || !strings.Contains(file, ";80331;1,234;1\n") {
 		t.Errorf("exported %q, streamed %q", file, streamed)
 	}
 	in := startJob(w, resttest.ShopManagement+"/imports", fmt.Sprintf(`{"collection":"copies","format":"csv","size":%d,"decimal":",","separator":";","encoding":"utf-8"}`, len(file)))
 	putBytes(w, in+"/data", strings.NewReader(file))
 	job, got := waitForJob(w, in), exportQuery(w, "json", "copies", "")
-	if len(job.File.Warnings) != 1 || !strings.Contains(got, `"zip":"80331","price":1.234,"any":1}`) || !strings.Contains(got, `"zip":"ü","any":"1"}`) {
+	if len(job.File.Warnings) != 2 || !strings.Contains(got, `"zip":"80331","price":1.234,"any":1}`) || !strings.Contains(got, `"zip":"ü","any":"1"}`) {
 		t.Errorf("%+v: %s", job.File, got)
 	}
 	for _, option := range []string{`"encoding":"x"`, `"separator":",;"`, `"decimal":1`, `"decimal":";"`} {
 		wantFailure(w, 400, "illegal_argument", "POST", resttest.ShopManagement+"/imports", `{"collection":"items","format":"csv","size":1,`+option+`}`)
 	}
-	wantFailure(w, 400, "only to the format csv", "POST", resttest.ShopManagement+"/exports", `{"collection":"items","format":"json","decimal":","}`)
+	wantFailure(w, 400, "does not apply to the format json", "POST", resttest.ShopManagement+"/exports", `{"collection":"items","format":"json","decimal":","}`)
 }
 
 // TestLossyRowsAreReported verifies that a row is skipped if the server would change its data.

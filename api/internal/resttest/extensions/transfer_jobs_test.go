@@ -93,7 +93,7 @@ func TestTransfersRejectInapplicableOptions(t *testing.T) {
 	t.Parallel()
 	w := resttest.NewTransferEnv(t)
 	const imports = "/management/orgs/acme/apps/shop/imports"
-	wantFailure(w, 400, "json or csv", "GET", "/acme/shop/export?format=ndjson&collection=items&ql=x=1", "")
+	wantFailure(w, 400, "json, csv or xlsx", "GET", "/acme/shop/export?format=ndjson&collection=items&ql=x=1", "")
 	wantFailure(w, 400, "password hashes", "POST", imports+"?credentials=true", uploadBody)
 	wantFailure(w, 400, "to update entities", "POST", imports, `{"collection":"items","format":"csv","size":1,"replace":true}`)
 }

@@ -40,7 +40,7 @@ func TestExportOfChosenColumns(t *testing.T) {
 	w := resttest.NewTransferEnv(t)
 	envFor(w, "shop", "POST", "/guests", `[{"name":"ida","table":4,"phone":"555-0100","home":{"zip":"01067"}},{"name":"=bo"}]`)
 	for _, c := range []struct{ format, ql, want string }{
-		{"csv", "select table, name, home.zip, none", "table,name,home.zip,none\n4,ida,'01067,\n,'=bo,,\n"},
+		{"csv", "select table, name, home.zip, none", "table,name,home.zip,none\n4,ida,01067,\n,'=bo,,\n"},
 		{"csv", "select {title: name, type: type} where table = 4", "title,type\nida,guest\n"},
 		{"csv", "select table", "table\n4\n\"\"\n"},
 		{"csv", "select name where table = 5", "name\n"},
@@ -110,7 +110,6 @@ func TestEditedExportUpdatesByUUID(t *testing.T) {
 		{"n":1,"address":{"city":"Oslo","zip":"0150","note":null},"tags":["a",1],"sold":false,"formula":"=1+1","at":"2027-01-05T10:00:00Z","timestamp":5},
 		{"n":2,"address.city":"Flat","tags":"text"}]`)
 	id := strings.Fields(exportQuery(w, "csv", "homes", "select uuid"))[1]
-	id = strings.TrimPrefix(id, "'")
 	w.Must("POST", "/acme/shop/homes/"+id+"/likes/"+id, w.Admin, "")
 	const all = "select uuid, created, n, address, tags, sold, formula, at, timestamp, address.city"
 	before := exportQuery(w, "json", "homes", all)
@@ -121,7 +120,7 @@ func TestEditedExportUpdatesByUUID(t *testing.T) {
 		}
 	}
 
-	file := strings.NewReplacer("Oslo,'0150", "Bergen,", "Flat", "Still flat").Replace(exportQuery(w, "csv", "homes", "select uuid, address.city, address.zip"))
+	file := strings.NewReplacer("Oslo,0150", "Bergen,", "Flat", "Still flat").Replace(exportQuery(w, "csv", "homes", "select uuid, address.city, address.zip"))
 	wantParts(t, importWith(w, "homes", "csv", `"key":"uuid"`, file+",New,1\nbad,x,\n"), "1 created, 2 updated, 1 failed", `"line":5`)
 	wantExport(w, "json", "homes", "select n, address", `{"n":1,"address":{"city":"Bergen","note":null}}`+"\n"+`{"n":2}`+"\n"+`{"address":{"city":"New","zip":"1"}}`+"\n")
 	wantParts(t, w.Must("GET", "/acme/shop/homes/"+id+"/likes", w.Admin, "").Body, "Bergen")
@@ -156,7 +155,7 @@ export const send = after('stocks', () => {})`)
 	if strings.Contains(got, "did not run") {
 		t.Errorf("the import skipped a function: %s", got)
 	}
-	wantExport(w, "csv", "stocks", "select sku, twice, kept, no where sku = '7' or sku = '9'", "sku,twice,kept,no\n'7,14,true,1\n'9,180,,10\n")
+	wantExport(w, "csv", "stocks", "select sku, twice, kept, no where sku = '7' or sku = '9'", "sku:string,twice,kept,no\n7,14,true,1\n9,180,,10\n")
 	wantParts(t, importWith(w, "stocks", "json", `"key":["sku","store"]`, `[{"sku":7,"store":"north","n":1}]`), "0 created, 0 updated, 1 failed", "use the same type")
 }
 

@@ -390,6 +390,7 @@ func matrix(w *apitest.World) []accessRow {
 		{"GET", "/portal/", nil, ignoresCredentials(yes)},
 		{"GET", "/portal/main.js", nil, ignoresCredentials(yes)},
 		{"GET", "/portal/access/mode.js", nil, ignoresCredentials(yes)},
+		{"GET", "/portal/import/dialog.js", nil, ignoresCredentials(yes)},
 		{"GET", "/portal/lib/preact.js", nil, ignoresCredentials(yes)},
 		{"GET", "/client.js", nil, ignoresCredentials(yes)},
 		{"GET", "/client.js.map", nil, ignoresCredentials(yes)},

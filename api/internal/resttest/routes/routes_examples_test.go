@@ -105,6 +105,7 @@ func adjustSystemExamples() {
 	adjust("GET /docs/{path}", routeExample{path: "/docs/api"})
 	adjust("GET /portal/{file}", routeExample{path: "/portal/main.js"})
 	adjust("GET /portal/access/{file}", routeExample{path: "/portal/access/mode.js"})
+	adjust("GET /portal/import/{file}", routeExample{path: "/portal/import/dialog.js"})
 	adjust("GET /portal/lib/{file}", routeExample{path: "/portal/lib/preact.js"})
 	adjust("GET /system/cluster/verify/{partition}", routeExample{path: "/system/cluster/verify/1"})
 	adjust("DELETE /system/applications/{application}", routeExample{query: "confirmApplicationName={app}"})

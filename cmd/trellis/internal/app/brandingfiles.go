@@ -11,11 +11,11 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
-	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
 
 	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
+	"github.com/trellisdb/trellis/internal/textfile"
 )
 
 // templateParts lists the suffixes of the files of an email template. The first match applies.
@@ -106,10 +106,7 @@ func (b *brandingFiles) read(file string) ([]byte, error) {
 	if b.bytes > maxConfigBytes {
 		return nil, fmt.Errorf("%s: emails and translations exceed %d bytes in total", b.path(file), maxConfigBytes)
 	}
-	if !utf8.Valid(text) {
-		return nil, fmt.Errorf("%s: file must be valid UTF-8", b.path(file))
-	}
-	return text, nil
+	return textfile.Decode(b.path(file), text)
 }
 
 // set stores the content of a file at a path in the branding, which must not have a value yet.

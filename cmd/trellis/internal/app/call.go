@@ -14,11 +14,11 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
 	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
+	"github.com/trellisdb/trellis/internal/textfile"
 )
 
 const (
@@ -67,8 +67,8 @@ func readArguments(args []string, stdin io.Reader) (arguments json.RawMessage, e
 	if len(text) > maxArgumentBytes {
 		return nil, fmt.Errorf("the arguments exceed the limit of %d MiB", maxArgumentBytes>>20)
 	}
-	if !utf8.Valid(text) {
-		return nil, errors.New("the arguments must be valid UTF-8")
+	if text, err = textfile.Decode("arguments", text); err != nil {
+		return nil, err
 	}
 	if err := json.Unmarshal(text, &arguments); err != nil {
 		return nil, fmt.Errorf("the arguments must be one JSON value: %w", err)

@@ -18,6 +18,7 @@ import (
 
 	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 	"github.com/trellisdb/trellis/cmd/trellis/internal/serve"
+	"github.com/trellisdb/trellis/internal/textfile"
 )
 
 // maxConfigBytes is the maximum size of a configuration as JSON. It also bounds the expansion of
@@ -129,6 +130,9 @@ func (f *configFile) convertMapping(n *yaml.Node, path string, depth int) error 
 	return nil
 }
 
+// plainNumber matches the spellings of numbers that JSON lacks, and that cannot be codes.
+var plainNumber = regexp.MustCompile(`^-?(\.\d+|[1-9]\d{0,2}(_\d{3})+)$`)
+
 func (f *configFile) convertScalar(n *yaml.Node) (err error) {
 	switch tag := n.ShortTag(); {
 	case tag == "!!str", tag == "!!timestamp":
@@ -149,6 +153,10 @@ func (f *configFile) convertScalar(n *yaml.Node) (err error) {
 	case (tag == "!!int" || tag == "!!float") && json.Valid([]byte(n.Value)): // Keep all digits.
 		f.json = append(f.json, n.Value...)
 		return nil
+	case (tag == "!!int" || tag == "!!float") && strings.ContainsAny(n.Value, "0123456789") && !plainNumber.MatchString(n.Value):
+		return f.errorAt(n, "value %.100s is ambiguous; quote it if it is text, or write the number in plain decimal digits, without a plus sign or leading zeros", n.Value)
+	case !strings.HasPrefix(tag, "!!"):
+		return f.errorAt(n, "a value that starts with ! must be quoted")
 	}
 	var value any
 	var text []byte
@@ -286,7 +294,7 @@ func variableLookup(p *client.Project, env string, secrets map[string]string) fu
 // readConfigFile is like [parseConfigFile] for a file, and includes the files that its branding
 // names.
 func readConfigFile(name string, lookup func(variable string) (string, bool)) (*configFile, error) {
-	text, err := os.ReadFile(name)
+	text, err := textfile.Read(name)
 	if err != nil {
 		return nil, err
 	}

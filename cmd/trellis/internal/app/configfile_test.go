@@ -2,6 +2,7 @@ package app
 
 import (
 	"encoding/json"
+	"fmt"
 	"maps"
 	"os"
 	"strings"
@@ -105,5 +106,37 @@ func writeFile(t *testing.T, path, text string) {
 	t.Helper()
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
+	}
+}
+
+func TestConfigFileRejectsAmbiguousNumbers(t *testing.T) {
+	for _, value := range []string{"01067", "08", "+4930123", "0x1F", "0o17", "12_34", "-007", "01.5", "[1, 010]"} {
+		_, err := parseConfigFile("trellis.yaml", []byte("a: 1\nb: "+value), nil)
+		if err == nil || !strings.Contains(err.Error(), "trellis.yaml:2: value") {
+			t.Errorf("%s: got %v, want an error with the line", value, err)
+		}
+	}
+	file, err := parseConfigFile("trellis.yaml", []byte("a: ['01067', 0, .5, 1_000, 1.10, 2026-01-15]"), nil)
+	if want := `{"a":["01067",0,0.5,1000,1.10,"2026-01-15"]}`; err != nil || string(file.json) != want {
+		t.Errorf("got %s, %v; want %s", file.json, err, want)
+	}
+}
+
+func TestProjectFilesAreUnicode(t *testing.T) {
+	t.Chdir(t.TempDir())
+	p := &client.Project{Dir: "."}
+	for file, want := range map[string]string{
+		"A=G\xe4rtnerei\r\n":                     ".env.local:1: text is not valid UTF-8",
+		"\xff\xfeA\x00=\x00\xe4\x00\r\x00\n\x00": "map[A:ä]",
+		"\ufeffA=ä\rB=b":                         "map[A:ä B:b]",
+	} {
+		writeFile(t, client.LocalSecretsFile, file)
+		if got := fmt.Sprint(p.LocalSecrets()); !strings.Contains(got, want) {
+			t.Errorf("%q: got %s, want %s", file, got, want)
+		}
+	}
+	writeFile(t, client.ProjectFileName, "version: 1\n# G\xe4rtnerei\n")
+	if _, err := client.LoadProject("."); err == nil || !strings.Contains(err.Error(), "trellis.yaml:2: text is not valid UTF-8") {
+		t.Errorf("got %v, want an error with the line and the encoding", err)
 	}
 }

@@ -53,7 +53,10 @@ the import. To resume an interrupted import, run the same command again.
 Each FILE may be a plain file, a gzip file, a zip archive or a directory. All
 files in a directory are imported, but zip archives in it are not extracted.
 
-With --collection, FILE is a CSV or JSON file whose rows become new entities.
+With --collection, FILE is a CSV, .xlsx or JSON file whose rows become new
+entities. If it is ambiguous, the command stores nothing, and names the flag that
+it needs. --dry-run shows how the file would be read.
+
 With --key, a row instead updates the entity that has its key, and an empty cell
 removes its property. A row fails if it would restore a deleted entity or overwrite
 a later change, unless --allow-recreate or --allow-stale is set.
@@ -91,6 +94,10 @@ with status 1 if any data could not be imported.
 			return err
 		}
 		if rows.Collection != "" {
+			if err := rows.applyFlags(cmd); err != nil {
+				return err
+			}
+			im.stdout = cmd.OutOrStdout()
 			rows.AllowWidening = im.yes
 			return im.importRows(cmd.Context(), rows, args[0])
 		}
@@ -113,6 +120,7 @@ type importCommand struct {
 	yes     bool   // whether removed access is restored
 	salt    string // Usergrid password salt
 	users   string // PocketBase collection to import as users
+	stdout  io.Writer
 	stderr  io.Writer
 
 	guarding    bool // whether the current batch contains settings and roles
@@ -656,7 +664,7 @@ func readExports(files []importer.File) (*exportFiles, error) {
 			return nil, fmt.Errorf("verify %s: %w", f.Name, err)
 		}
 		if header == nil {
-			return nil, fmt.Errorf("verify %s: not a Trellis export; use --from to specify the source system, or import CSV, JSON and GeoJSON files in the portal or with POST /imports", f.Name)
+			return nil, fmt.Errorf("verify %s: not a Trellis export; use --from to specify the source system, or --collection to import a CSV, .xlsx or JSON file", f.Name)
 		}
 		e.headers = append(e.headers, header)
 		e.counts[transfer.Entities] += seen.Collections + seen.Entities

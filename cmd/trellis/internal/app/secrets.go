@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
+	"github.com/trellisdb/trellis/internal/textfile"
 )
 
 const maxFunctionSecretBytes = 8 << 10 // the server's limit
@@ -88,6 +89,12 @@ func checkSecretName(_ *cobra.Command, args []string) error {
 // readSecretValue reads a secret and removes one trailing newline.
 func readSecretValue(r io.Reader) (string, error) {
 	text, err := io.ReadAll(io.LimitReader(r, int64(maxFunctionSecretBytes+len("\r\n")+1)))
+	if err == nil && len(text) <= maxFunctionSecretBytes {
+		text, err = textfile.Decode("standard input", text)
+		if err != nil {
+			return "", fmt.Errorf("%w, or encode binary data, for example in base64", err)
+		}
+	}
 	value, cut := strings.CutSuffix(string(text), "\n")
 	if cut {
 		value = strings.TrimSuffix(value, "\r")

@@ -13,6 +13,7 @@ type Progress struct {
 	out       io.Writer
 	terminal  bool
 	task      string // if not empty, the progress counts entities instead of lines, and has a bar
+	isBytes   bool   // whether it counts bytes instead of entities
 	skipped   uint64 // initial value of Done, which does not count toward the rate
 	Total     uint64 // number of items, or 0 if it is not yet known
 	Done      uint64 // number of processed items
@@ -39,6 +40,13 @@ func (p *Progress) StartEntities(out io.Writer, task string, done uint64) {
 	p.task = task
 	p.Done = done
 	p.skipped = done
+}
+
+// StartBytes is like [Progress.Start] for a named task that processes a file of the given size.
+func (p *Progress) StartBytes(out io.Writer, task string, size int64) {
+	p.StartEntities(out, task, 0)
+	p.Total = uint64(size) // #nosec G115 -- not negative
+	p.isBytes = true
 }
 
 func (p *Progress) interval() time.Duration {
@@ -84,6 +92,12 @@ func (p *Progress) format(elapsed time.Duration) string {
 	remaining := "almost done"
 	if total > done && rate > 0 {
 		remaining = (time.Duration(float64(total-done)/rate) * time.Second).String() + " left"
+	}
+	if p.isBytes && done == 0 {
+		return prefix + "0%"
+	}
+	if p.isBytes {
+		return fmt.Sprintf("%s%d%%, %s", prefix, 100*done/total, remaining)
 	}
 	return fmt.Sprintf("%s%d of %d%s (%d%%), %.0f/s, %s", prefix, done, total, unit, 100*done/total, rate, remaining)
 }

@@ -22,6 +22,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/cmd/trellis/internal/serve"
+	"github.com/trellisdb/trellis/internal/textfile"
 )
 
 const (
@@ -90,7 +91,7 @@ func FindProject() (*Project, error) {
 
 // LoadProject reads the project keys of the project file in dir.
 func LoadProject(dir string) (*Project, error) {
-	text, err := os.ReadFile(filepath.Join(dir, ProjectFileName))
+	text, err := textfile.Read(filepath.Join(dir, ProjectFileName))
 	if err != nil {
 		return nil, err
 	}
@@ -279,7 +280,7 @@ func (p *Project) SiteDir() string {
 
 // LocalSecrets returns the secrets of the local environment. Their file need not exist.
 func (p *Project) LocalSecrets() (map[string]string, error) {
-	text, err := os.ReadFile(p.Path(LocalSecretsFile))
+	text, err := textfile.Read(p.Path(LocalSecretsFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
@@ -294,7 +295,7 @@ var dotenvLine = regexp.MustCompile(`^line (\d+):`)
 // parseSecrets parses a file in the dotenv format. Its errors never quote a value.
 func parseSecrets(file, text string) (map[string]string, error) {
 	logrus.SetOutput(io.Discard) // Package dotenv logs unset variables, which can be part of a secret.
-	text = strings.ReplaceAll(text, "\r\n", "\n")
+	text = strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(text)
 	secrets, err := dotenv.ParseWithLookup(strings.NewReader(text), lookUpUnlessOwn)
 	if err != nil {
 		if line := dotenvLine.FindStringSubmatch(err.Error()); line != nil {

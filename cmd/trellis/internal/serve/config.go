@@ -8,13 +8,9 @@ import (
 	"net"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
-	"github.com/knadh/koanf/parsers/yaml"
-	"github.com/knadh/koanf/providers/env/v2"
-	"github.com/knadh/koanf/providers/file"
-	"github.com/knadh/koanf/providers/posflag"
-	"github.com/knadh/koanf/v2"
 	"github.com/spf13/pflag"
 
 	"github.com/trellisdb/trellis/api/server"
@@ -52,7 +48,6 @@ func loadConfig(fs *pflag.FlagSet) (Config, error) {
 // default for each server setting whose key is not selected. fs must have the flag "config".
 func LoadSelectedConfig(fs *pflag.FlagSet, selected func(key string) bool) (Config, error) {
 	var cfg Config
-	k := koanf.New("\x00") // Setting keys are flat, so use a path delimiter that never occurs in a key.
 	path, err := fs.GetString("config")
 	if err != nil {
 		return cfg, err
@@ -65,34 +60,27 @@ func LoadSelectedConfig(fs *pflag.FlagSet, selected func(key string) bool) (Conf
 		return cfg, err
 	}
 	origins := settingOrigins{}
+	cfg.values = map[string]any{}
 	if path != "" {
-		if origins, err = readSettingOrigins(path, known); err != nil {
+		if cfg.values, origins, err = readConfigFile(path, known); err != nil {
 			return cfg, err
 		}
-		if err := k.Load(file.Provider(path), yaml.Parser()); err != nil {
-			return cfg, fmt.Errorf("load configuration file %s: %w", path, err)
-		}
 	}
-	environment := env.Provider("\x00", env.Opt{Prefix: EnvPrefix, TransformFunc: func(name, value string) (string, any) {
+	for _, variable := range os.Environ() {
+		name, value, _ := strings.Cut(variable, "=")
 		key := KeyOf(name)
-		if !slices.Contains(known, key) || isServiceVariable(name, value) {
-			return "", nil
+		if strings.HasPrefix(name, EnvPrefix) && slices.Contains(known, key) && !isServiceVariable(name, value) {
+			cfg.values[key] = value
+			origins[key] = name
 		}
-		origins[key] = name
-		return key, value
-	}})
-	if err := k.Load(environment, nil); err != nil {
-		return cfg, fmt.Errorf("load environment variables: %w", err)
 	}
-	// Load only the flags that are set on the command line. Passing nil as the last argument of
-	// posflag.Provider makes it skip flags that are not set.
-	if err := k.Load(posflag.Provider(fs, "\x00", nil), nil); err != nil {
-		return cfg, fmt.Errorf("load flags: %w", err)
-	}
-	// Discard the recorded origin of each setting that a flag overrides, so that an error message
-	// does not blame the configuration file or the environment for the flag's value.
-	fs.Visit(func(f *pflag.Flag) { delete(origins, f.Name) })
-	cfg.values = k.Raw()
+	fs.Visit(func(f *pflag.Flag) {
+		cfg.values[f.Name] = f.Value.String()
+		if list, isList := f.Value.(pflag.SliceValue); isList {
+			cfg.values[f.Name] = list.GetSlice()
+		}
+		delete(origins, f.Name) // An error must not blame the file or the environment.
+	})
 	process := setting.Of(&cfg.processConfig)
 	if err := process.Apply(cfg.values); err != nil {
 		return cfg, origins.annotate(err)

@@ -1,10 +1,8 @@
 package serve
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"os"
 	"regexp"
@@ -14,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/textfile"
 )
 
 // commandVariables lists the keys of the TRELLIS_ environment variables that are not server
@@ -79,54 +78,6 @@ func suggest(input string, known []string, format func(string) string) string {
 // for use in error messages.
 type settingOrigins map[string]string
 
-// readSettingOrigins returns the file name and line number of each key in a configuration file. It
-// rejects unknown, removed and duplicate keys.
-func readSettingOrigins(path string, known []string) (settingOrigins, error) {
-	text, err := os.ReadFile(path)
-	if err != nil {
-		return nil, fmt.Errorf("read configuration file: %w", err)
-	}
-	var document yaml.Node
-	decoder := yaml.NewDecoder(bytes.NewReader(text))
-	if err := decoder.Decode(&document); err != nil && !errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("parse configuration file %s: %w", path, err) // The error includes the line number.
-	}
-	for {
-		var extra any
-		if err := decoder.Decode(&extra); errors.Is(err, io.EOF) {
-			break
-		} else if err != nil || extra != nil {
-			return nil, fmt.Errorf("configuration file %s must contain a single YAML document", path)
-		}
-	}
-	origins := settingOrigins{}
-	if len(document.Content) == 0 {
-		return origins, nil // The file is empty or contains only comments.
-	}
-	root := document.Content[0]
-	if root.Kind != yaml.MappingNode {
-		return nil, fmt.Errorf("%s:%d: configuration must consist of KEY: VALUE lines", path, root.Line)
-	}
-	var errs []error
-	for i := 0; i+1 < len(root.Content); i += 2 {
-		key := root.Content[i]
-		value := root.Content[i+1]
-		origin := fmt.Sprintf("%s:%d", path, key.Line)
-		switch {
-		case !slices.Contains(known, key.Value):
-			errs = append(errs, fmt.Errorf("%s: unknown key %q%s", origin, key.Value, suggest(key.Value, known, strings.Clone)))
-		case key.Value == "config":
-			errs = append(errs, fmt.Errorf("%s: configuration file cannot include another file", origin))
-		case origins[key.Value] != "":
-			errs = append(errs, fmt.Errorf("%s: %s is already set at %s", origin, key.Value, origins[key.Value]))
-		case value.Kind == yaml.MappingNode:
-			errs = append(errs, fmt.Errorf("%s: %s must be a value, not a nested mapping", origin, key.Value))
-		}
-		origins[key.Value] = origin
-	}
-	return origins, errors.Join(errs...)
-}
-
 // annotate appends to err the origin of each setting that the error message mentions.
 func (p settingOrigins) annotate(err error) error {
 	if err == nil {
@@ -161,7 +112,7 @@ func NodeSettingsFrom(path string, keys ...string) (map[string]string, error) {
 	}
 	var file map[string]yaml.Node
 	if path != "" {
-		text, err := os.ReadFile(path)
+		text, err := textfile.Read(path)
 		if err == nil {
 			err = yaml.Unmarshal(text, &file)
 		}

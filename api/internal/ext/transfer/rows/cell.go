@@ -1,15 +1,14 @@
 package rows
 
 import (
-	"encoding/json"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 )
 
-// Type is a set of the JSON types that the cells of a column can have.
+// Type is a set of the JSON types that the cells of a column can have, or one of the two kinds of
+// times, which are strings in JSON. It is stored in tasks, so the values must not change.
 type Type uint8
 
 // Column types.
@@ -18,12 +17,25 @@ const (
 	Number
 	Boolean
 	Structured // an array or an object
+	codeLike   // in a [Layout], marks a number that a [Reader] would take for a string
+	Date       // a date in ISO 8601, with a time if the cell has one
+	Instant    // a date and a time with an offset, as in RFC 3339
 
 	Mixed = String | Number | Boolean | Structured
 )
 
 // typeNames lists the suffixes by which a header cell, such as "zip:string", declares a type.
-var typeNames = map[Type]string{String: "string", Number: "number", Boolean: "boolean", Structured: "json", Mixed: "mixed"}
+var typeNames = map[Type]string{
+	String: "string", Number: "number", Boolean: "boolean", Structured: "json", Mixed: "mixed", Date: "date", Instant: "date-time",
+}
+
+// String returns the name of a type, as in the suffix of a header.
+func (t Type) String() string {
+	if name, ok := typeNames[t]; ok {
+		return name
+	}
+	return typeNames[Mixed]
+}
 
 // cutType splits a header cell into the name and the declared type, which is zero if there is none.
 func cutType(cell string) (string, Type) {
@@ -71,154 +83,28 @@ func isStructured(cell string) bool {
 	return cell != "" && (cell[0] == '[' || cell[0] == '{') && wire.CheckJSON([]byte(cell)) == nil
 }
 
-const (
-	digits = "0123456789"
-	// maxNumber is the maximum length of a number in bytes, as in [wire.CheckJSON].
-	maxNumber = 1024
-	// exactDigits is the number of digits that spreadsheets and JavaScript preserve.
-	exactDigits = 15
-	// groupMarks lists the thousands separators other than the point and the comma.
-	groupMarks = " '’\u00a0\u202f"
-)
+// missingMarks lists, in uppercase, how databases and statistics programs write a missing value.
+var missingMarks = strings.Fields(`N/A N.A. NA <NA> NAN NAT NULL (NULL) <NULL> [NULL] \N NIL NONE UNDEFINED MISSING K.A. N.V. - -- – — ? .`)
 
-func isDigits(s string) bool {
-	for i := range len(s) {
-		if s[i] < '0' || s[i] > '9' {
-			return false
-		}
-	}
-	return true
-}
-
-// number is the interpretation of a cell as a number. The zero value means that it is not a number.
-type number struct {
-	json string
-	// isCode is true if the cell is more likely an identifier than a quantity, such as 01067,
-	// +4930123, 12E3, 10.100.200.150 or a card number.
-	isCode bool
-	// isSpaced is true for an integer with plain spaces between its groups, which may be a phone
-	// number.
-	isSpaced bool
-}
-
-// parseNumber interprets a cell as a number with the given decimal mark, '.' or ','.
-func parseNumber(cell string, mark byte) (n number) {
-	if cell == "" || len(cell) > maxNumber {
-		return number{}
-	}
-	sign := ""
-	if rest, ok := strings.CutPrefix(cell, "−"); ok {
-		sign, cell = "-", rest
-	} else if cell[0] == '-' {
-		sign, cell = "-", cell[1:]
-	} else if cell[0] == '+' {
-		n.isCode, cell = true, cell[1:]
-	}
-	if cell == "" || (cell[0] != mark && !isDigits(cell[:1])) {
-		return number{}
-	}
-	exponent := ""
-	if i := strings.IndexAny(cell, "eE"); i >= 0 {
-		cell, exponent = cell[:i], cell[i:]
-	}
-	grouped, fraction, hasFraction := strings.Cut(cell, string(mark))
-	whole, ok := ungroup(grouped)
-	validFraction := isDigits(fraction) && (!hasFraction || fraction != "")
-	isGroupedWithExponent := exponent != "" && whole != grouped
-	if !ok || !validFraction || isGroupedWithExponent {
-		return number{}
-	}
-	if !hasFraction {
-		n.isSpaced = strings.Contains(grouped, " ")
-		n.isCode = n.isCode || len(whole) > exactDigits || isIPv4(grouped) || (exponent != "" && !strings.ContainsAny(exponent, "+-"))
-	}
-	n.isCode = n.isCode || (len(whole) > 1 && whole[0] == '0')
-	whole = strings.TrimLeft(whole, "0")
-	if whole == "" {
-		whole = "0"
-	}
-	if hasFraction {
-		whole += "." + fraction
-	}
-	n.json = sign + whole + exponent
-	if exponent != "" || len(whole) > exactDigits {
-		if _, err := strconv.ParseFloat(n.json, 64); err != nil || !json.Valid([]byte(n.json)) {
-			return number{}
-		}
-	}
-	return n
-}
-
-// maxGroupedBytes exceeds the length of the largest float64 with thousands separators.
-const maxGroupedBytes = 1 << 10
-
-// ungroup removes the thousands separators from an integer. It returns false if the integer is not
-// grouped correctly, either in threes or in the Indian style, as in 12,34,567.
-func ungroup(grouped string) (string, bool) {
-	rest := strings.TrimLeft(grouped, digits)
-	if rest == "" {
-		return grouped, true
-	}
-	if len(grouped) > maxGroupedBytes {
-		return "", false
-	}
-	mark := string([]rune(rest)[0])
-	if !strings.ContainsAny(mark, ".,"+groupMarks) {
-		return "", false
-	}
-	groups := strings.Split(grouped, mark)
-	first, last := groups[0], len(groups)-1
-	size := 3
-	if mark == "," && last > 1 && len(groups[1]) == 2 {
-		size = 2
-	}
-	ok := first != "" && first[0] != '0' && len(first) <= size && len(groups[last]) == 3 &&
-		!slices.ContainsFunc(groups[1:last], func(g string) bool { return len(g) != size })
-	whole := strings.Join(groups, "")
-	return whole, ok && isDigits(whole)
-}
-
-// isIPv4 reports whether a correctly grouped integer could be an IPv4 address.
-func isIPv4(grouped string) bool {
-	return strings.Count(grouped, ".") == 3 &&
-		!slices.ContainsFunc(strings.Split(grouped, "."), func(g string) bool { return len(g) == 3 && (g > "255" || g[0] == '0') })
-}
-
-// escape prefixes a string with an apostrophe if necessary; see needsEscape.
-func escape(text string) string {
-	if needsEscape(text) {
-		return "'" + text
-	}
-	return text
-}
-
-// unescape removes the apostrophe that escape adds, and reports whether the cell had one.
-func unescape(cell string) (text string, escaped bool) {
-	if strings.HasPrefix(cell, "'") && needsEscape(cell) {
-		return cell[1:], true
-	}
-	return cell, false
-}
-
-// needsEscape reports whether a string must be prefixed with an apostrophe in a CSV file. That is
-// the case if a spreadsheet would evaluate it as a formula or rewrite it as a number, date or
-// boolean, or if a [Reader] would mistake it for another type or for an escaped string.
-func needsEscape(text string) bool {
-	text = strings.TrimLeft(text, "'")
-	if text != "" && (text[0] == '\t' || text[0] == '\r') {
-		return true
-	}
-	text = strings.TrimSpace(text)
-	if text == "" {
+// isMissing reports whether a trimmed cell marks a missing value or an error. Such a cell counts as
+// empty in any column that cannot contain strings.
+func isMissing(cell string) bool {
+	const maxMark = 16
+	if len(cell) > maxMark || cell == "" || isDigits(cell[:1]) {
 		return false
 	}
-	return strings.IndexByte("=+-@", text[0]) >= 0 || looksNumeric(text) || isStructured(text) ||
-		(len(text) <= maxBoolean && parseBoolean(strings.ToUpper(text)) != "")
+	return slices.ContainsFunc(missingMarks, func(mark string) bool { return len(mark) == len(cell) && strings.EqualFold(mark, cell) }) || isError(cell)
 }
 
-// looksNumeric reports whether text consists of digits and the punctuation of numbers, amounts,
-// dates and times.
-func looksNumeric(text string) bool {
-	const punctuation = ".,:/+-−%()$€£¥eE" + groupMarks
-	return text[0] != 'e' && text[0] != 'E' && strings.TrimLeft(text, digits+punctuation) == "" && strings.ContainsAny(text, digits)
+// isError reports whether a trimmed cell is the result of a formula that has failed, such as
+// #DIV/0!, #WERT! or Err:502.
+func isError(cell string) bool {
+	if code, ok := strings.CutPrefix(cell, "Err:"); ok {
+		return len(code) == 3 && isDigits(code)
+	}
+	name, ok := strings.CutPrefix(cell, "#")
+	if !ok || name != strings.ToUpper(name) {
+		return false
+	}
+	return strings.HasSuffix(name, "!") || strings.HasSuffix(name, "?") || slices.Contains([]string{"N/A", "NV", "N/D", "N/B"}, name)
 }

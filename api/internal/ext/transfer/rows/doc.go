@@ -1,15 +1,17 @@
 // Package rows reads and writes the entities of one collection in common interchange formats: CSV
-// (RFC 4180), JSON Lines and JSON arrays.
+// (RFC 4180), workbooks, JSON Lines and JSON arrays.
 //
-// A [Reader] can resume from a saved position and holds only one row in memory. It does not use
-// encoding/csv, which normalizes line endings inside fields and does not limit the memory used for
-// a row.
+// A [Reader] reads UTF-8, can resume from a saved position, and holds only one row in memory. It
+// does not use encoding/csv, which normalizes line endings inside fields and does not limit the
+// memory used for a row. It reads a workbook as the CSV text that [AppendSheetRow] produces.
 //
-// A CSV file is read twice. A [Survey] first collects evidence about its encoding and its columns,
-// from which a Reader derives one type per column. A [Writer] marks every value that would
-// otherwise be read back differently: a string with a leading apostrophe, and a column with a type
-// suffix in the header.
+// A table is read twice. A [Survey] first finds its header and tallies the cells of each column,
+// from which a Reader derives one type per column, or a [Question] if the cells are ambiguous. A
+// [Writer] keeps the same tallies, and adds a type suffix to the header of every column that would
+// otherwise be read back differently.
 package rows
+
+import "github.com/trellisdb/trellis/api/internal/ext/transfer/xlsx"
 
 // Format identifies a file format.
 type Format string
@@ -19,20 +21,28 @@ type Format string
 const (
 	JSON Format = "json"
 	CSV  Format = "csv"
+	XLSX Format = "xlsx"
 )
+
+// Formats lists the supported formats.
+var Formats = []Format{CSV, XLSX, JSON}
 
 // Extension returns the file name extension for the format, including the dot.
 func (f Format) Extension() string {
-	if f == CSV {
-		return ".csv"
+	if f == JSON {
+		return ".jsonl"
 	}
-	return ".jsonl"
+	return "." + string(f)
 }
 
 // MediaType returns the Content-Type for the format.
 func (f Format) MediaType() string {
-	if f == CSV {
+	switch f {
+	case CSV:
 		return "text/csv; charset=utf-8"
+	case XLSX:
+		return xlsx.MediaType
+	default:
+		return "application/jsonl"
 	}
-	return "application/jsonl"
 }

@@ -67,11 +67,10 @@ type array struct {
 // Advance examines about the next maxBytes bytes of a JSON file, and sets o.Done when the outline
 // is complete. It leaves syntax errors for the [Reader] to report.
 func (o *Outline) Advance(file io.ReaderAt, maxBytes int64) error {
-	src, err := newSource(file)
+	r, err := newReader(file, nil)
 	if err != nil {
 		return err
 	}
-	r := &Reader{source: src}
 	r.resume(Position{Offset: o.Offset})
 	for start := r.offset; !o.Done && r.offset-start < maxBytes; o.Offset = r.offset {
 		err := o.scan(r)
@@ -189,7 +188,11 @@ func (o *Outline) addArray() {
 // top level. A JSON Lines file with one record is also a single object, so every guess has a
 // warning, and conflicting evidence is an IllegalArgument error.
 func (o *Outline) locate() (offset int64, warning string, err error) {
-	const remedy = `set "records" to the path of the array to import, to "*" or a path such as "posts.*" to import each member of an object, or to "." to import the object as one entity`
+	const remedy = `set OPTION to the path of the array to import, to "*" or a path such as "posts.*" to import each member of an object, or to "." to import the object as one entity`
+	choices := []string{TopLevel, allMembers}
+	for _, a := range o.Arrays {
+		choices = append(choices, a.Path)
+	}
 	path := o.Records
 	mayWrapRecords := o.HasArrays || (o.Objects > 0 && !o.HasName && !o.HasUUID) || (o.Objects > 0 && o.Objects == o.Members)
 	switch {
@@ -198,25 +201,25 @@ func (o *Outline) locate() (offset int64, warning string, err error) {
 	case !o.IsSingle:
 		return 0, "", fault.New(fault.IllegalArgument, `file must be one complete JSON object if "records" is the path of an array or an object`)
 	case o.SelectsMembers() && o.Selected <= 0:
-		return 0, "", fault.New(fault.IllegalArgument, "file must have exactly one object at %q; %s", strings.TrimSuffix(path, "."+allMembers), remedy)
+		return 0, "", Ask("records", choices, "file must have exactly one object at %q; "+remedy, strings.TrimSuffix(path, "."+allMembers))
 	case o.SelectsMembers():
 		return o.Selected, "", nil
 	case path != "":
 	case o.Objects == o.Members && !o.isEnvelope():
-		return 0, "", fault.New(fault.IllegalArgument, "file is one object whose values are objects, as in an export of Firebase; %s; %s", remedy, o.listArrays())
+		return 0, "", Ask("records", choices, "file is one object whose values are objects, as in an export of Firebase; "+remedy+"; %s", o.listArrays())
 	case o.Type == "FeatureCollection":
 		path = geoFeatures
 	case len(o.Arrays) == 0, o.HasUUID, o.HasName && !o.HasRecords:
 		return 0, `the file is one object, which was read as one entity; to import the records within it, specify "records"`, nil
 	case len(o.Arrays) > 1, o.HasName && !o.IsMultiline, !o.HasRecords && o.Members > 1:
-		return 0, "", fault.New(fault.IllegalArgument, "cannot determine the records of the file; %s; %s", remedy, o.listArrays())
+		return 0, "", Ask("records", choices, "cannot determine the records of the file; "+remedy+"; %s", o.listArrays())
 	default:
 		path = o.Arrays[0].Path
 		warning = fmt.Sprintf(`only the elements of the array %q were imported; to import the enclosing object as one entity, set "records" to "."`, path)
 	}
 	found := slices.DeleteFunc(slices.Clone(o.Arrays), func(a array) bool { return a.Path != path })
 	if len(found) != 1 {
-		return 0, "", fault.New(fault.IllegalArgument, "file must have exactly one array of objects at %q; %s; %s", path, remedy, o.listArrays())
+		return 0, "", Ask("records", choices, "file must have exactly one array of objects at %q; "+remedy+"; %s", path, o.listArrays())
 	}
 	return found[0].Offset, warning, nil
 }

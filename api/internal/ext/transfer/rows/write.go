@@ -4,11 +4,14 @@ import (
 	"errors"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/ext/transfer/xlsx"
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -31,29 +34,32 @@ type Layout struct {
 	Unicode bool `json:"Unicode,omitempty"`
 	// DecimalComma selects decimal commas and semicolons as separators.
 	DecimalComma bool `json:"DecimalComma,omitempty"`
+	// Strings describes the strings of each column as a [Reader] would see them.
+	Strings []tally `json:"Strings,omitempty"`
+	Rows    uint64  `json:"Rows,omitempty"`
 }
 
-// codeLike marks a column with a number that a [Reader] would take for a string; see number.isCode.
-const codeLike = Mixed + 1
-
-// Writer encodes entities as the lines of a file. For CSV, the header must list all properties, so
-// every entity must be passed to [Writer.Survey] before the header is written. A Writer is not safe
-// for concurrent use.
+// Writer encodes entities as the parts of a file. The header of a table must list all properties,
+// so every entity must be passed to [Writer.Survey] before the header is written. A Writer is not
+// safe for concurrent use.
 type Writer struct {
 	format      Format
 	typ         string
 	layout      Layout
 	columnIndex map[string]int // column index by case-folded name, so that names that differ only in case share a column
 	headerBytes int            // total size of layout.Columns
-	cells       []string
+	cells       []xlsx.Cell
+	workbook    *xlsx.Writer
 	isSelection bool // see [Writer.Select]
 }
 
 // NewWriter returns a Writer for entities of the given type. To resume an export, pass the result
-// of the previous writer's [Writer.Layout]. The Writer takes ownership of the layout's slices.
+// of the previous writer's [Writer.Layout]; a workbook can be resumed only before its header. The
+// Writer takes ownership of the layout's slices.
 func NewWriter(format Format, typ string, layout Layout) *Writer {
 	w := &Writer{format: format, typ: typ, layout: layout, columnIndex: map[string]int{}}
-	// A task that was started by version 0.1 has columns without types.
+	// A task that an earlier release has started can lack these.
+	w.layout.Strings = append(w.layout.Strings, make([]tally, len(layout.Columns)-len(layout.Strings))...)
 	w.layout.Types = append(w.layout.Types, make([]Type, len(layout.Columns)-len(layout.Types))...)
 	for i, name := range layout.Columns {
 		w.columnIndex[jsontext.Member{Key: []byte(name)}.Folded()] = i
@@ -63,11 +69,11 @@ func NewWriter(format Format, typ string, layout Layout) *Writer {
 }
 
 // Select makes w write only the properties of each entity, without its UUID, type and timestamps.
-// In CSV, the columns have the given names and order, even if no entity has a value for them. The
+// In a table, the columns have the given names and order, even if no entity has a value for them. The
 // names must differ when case is ignored. Select must precede all other calls.
 func (w *Writer) Select(names []string) {
 	w.isSelection = true
-	if w.format != CSV {
+	if w.format == JSON {
 		return
 	}
 	l := &w.layout
@@ -75,6 +81,7 @@ func (w *Writer) Select(names []string) {
 		w.columnIndex[casefold.String(name)] = len(l.Columns)
 		l.Columns = append(l.Columns, string(jsontext.AppendString(nil, name)))
 		l.Types = append(l.Types, 0)
+		l.Strings = append(l.Strings, tally{})
 		l.Unicode = l.Unicode || !isASCII(name)
 	}
 }
@@ -83,35 +90,64 @@ func (w *Writer) Select(names []string) {
 func (w *Writer) Layout() Layout { return w.layout }
 
 // Survey assigns a column to each property of an entity and records the type of its value. It does
-// nothing unless the format is CSV. It returns an IllegalArgument error if there are more than
-// MaxColumns distinct properties, or if their names exceed 256 KiB.
+// nothing for JSON. It returns an IllegalArgument error if there are more than MaxColumns distinct
+// properties, if their names exceed 256 KiB, or if the entity does not fit into a workbook.
 func (w *Writer) Survey(e *entity.Entity) error {
-	if w.format != CSV {
+	if w.format == JSON {
 		return nil
 	}
 	l := &w.layout
+	l.Rows++
+	if w.format == XLSX && l.Rows >= xlsx.MaxRows {
+		return fault.New(fault.IllegalArgument, "a workbook holds at most %d entities; use a query to export fewer, or export as CSV", xlsx.MaxRows-1)
+	}
 	for m := range jsontext.Members(e.JSON) {
 		index, known := w.columnIndex[m.Folded()]
 		if !known {
 			index = len(l.Columns)
 			if index == MaxColumns {
-				return fault.New(fault.IllegalArgument, "too many distinct properties for CSV (maximum %d); select columns, or export as JSON", MaxColumns)
+				return fault.New(fault.IllegalArgument, "too many distinct properties for a table (maximum %d); select columns, or export as JSON", MaxColumns)
 			}
 			w.headerBytes += len(m.Key)
 			if w.headerBytes > maxHeaderBytes {
-				return fault.New(fault.IllegalArgument, "property names exceed the limit of %d bytes for a CSV header; select columns, or export as JSON", maxHeaderBytes)
+				return fault.New(fault.IllegalArgument, "property names exceed the limit of %d bytes for a header; select columns, or export as JSON", maxHeaderBytes)
 			}
 			w.columnIndex[m.Folded()] = index
 			l.Columns, l.Types = append(l.Columns, string(m.Key)), append(l.Types, 0)
+			l.Strings = append(l.Strings, tally{})
 			l.Unicode = l.Unicode || !isASCII(m.Name()+w.typ)
 		}
 		l.Types[index] |= typeOf(m.Value)
-		if !l.Unicode {
-			text, isString := m.Text()
-			l.Unicode = !isASCII(text) || (!isString && !isASCII(string(m.Value)))
+		text, isString := m.Text()
+		if isString {
+			l.Strings[index].add(w.observe(text), Position{})
+		} else {
+			text = string(m.Value)
+		}
+		l.Unicode = l.Unicode || !isASCII(text)
+		if w.format == XLSX && !xlsx.Fits(text) {
+			return fault.New(fault.IllegalArgument, "property %.100q of entity %s exceeds the %d characters of a cell; select other columns, or export as CSV", m.Name(), e.ID, xlsx.MaxCellLength)
 		}
 	}
 	return nil
+}
+
+// observe returns the evidence that a reader will get from the cell for a string.
+func (w *Writer) observe(text string) evidence {
+	cell := w.stringCell(text, false)
+	if w.format == XLSX {
+		cell = "'" + cell
+	}
+	return (&Reader{cfg: &Config{Format: w.format}}).observe(cell)
+}
+
+func isASCII(text string) bool {
+	for i := range len(text) {
+		if text[i] >= utf8.RuneSelf {
+			return false
+		}
+	}
+	return true
 }
 
 // TypeOf returns the type of a JSON value, or zero for null.
@@ -129,63 +165,74 @@ func typeOf(value []byte) Type {
 	case '[', '{':
 		return Structured
 	}
-	if parseNumber(string(value), '.').isCode {
+	if n := parseNumber(string(value), '.'); n.isCode {
 		return Number | codeLike
 	}
 	return Number
 }
 
-// AppendHead appends the CSV header line to dst. For other formats, it returns dst unchanged.
+// AppendHead appends the start of the file to dst.
 func (w *Writer) AppendHead(dst []byte) []byte {
-	if w.format != CSV {
+	switch {
+	case w.format == JSON:
 		return dst
-	}
-	if w.layout.Unicode {
+	case w.format == XLSX:
+		w.workbook = xlsx.NewWriter(w.typ)
+	case w.layout.Unicode:
 		dst = append(dst, bom...)
 	}
 	w.cells = w.cells[:0]
 	if !w.isSelection {
-		w.cells = append(w.cells, systemColumns[:]...)
+		for _, name := range systemColumns {
+			w.cells = append(w.cells, xlsx.Cell{Text: name})
+		}
 	}
-	for i, name := range w.layout.Columns {
-		w.cells = append(w.cells, headerCell(jsontext.Unquote([]byte(name)), w.layout.Types[i]))
+	for i := range w.layout.Columns {
+		w.cells = append(w.cells, xlsx.Cell{Text: w.headerCell(i)})
 	}
 	return w.appendCells(dst)
 }
 
-// headerCell returns the header of a column. It has a type suffix only if a [Reader] would
+// headerCell returns the header of column i. It has a type suffix only if a [Reader] would
 // otherwise get the type or the name wrong.
-func headerCell(name string, types Type) string {
+func (w *Writer) headerCell(i int) string {
+	name, types := jsontext.Unquote([]byte(w.layout.Columns[i])), w.layout.Types[i]
 	t := types & Mixed
-	if t == 0 || t&(t-1) != 0 {
+	if !isOneType(t) {
 		t = Mixed
 	}
+	isInferred := types == 0 || (types == t && t != Mixed && (t != String || w.layout.Strings[i].isText()))
 	_, suffix := cutType(name)
-	padded := name == "" || name != strings.TrimSpace(name)
+	isPath := command.IsColumnPath(name) && !isAbbreviated(name)
+	isAltered := name == "" || name != strings.TrimSpace(name) || name[0] == '\'' || (isPath && !w.isSelection)
+	typed := name + ":" + t.String()
 	switch {
-	case suffix == 0 && !padded && (types == 0 || (types == t && t != Mixed)):
-		return escape(name)
-	case padded || needsEscape(name) || name[0] == '\'':
-		name = "'" + name
+	case isAltered:
+	case suffix == 0 && isInferred && observe(name, "")&(sawNumber|sawDate) == 0:
+		return escape(name, false)
+	case escape(typed, false) == typed:
+		return typed
 	}
-	return name + ":" + typeNames[t]
+	return escapeName(typed)
 }
 
-// Append appends the line for an entity to dst. If a property has no column, it returns dst
+// Append appends the row for an entity to dst. If a property has no column, it returns dst
 // unchanged and ErrNoColumn.
 func (w *Writer) Append(dst []byte, e *entity.Entity) ([]byte, error) {
-	if w.format != CSV && w.isSelection {
+	if w.format == JSON && w.isSelection {
 		return append(append(dst, e.JSON...), '\n'), nil
 	}
-	if w.format != CSV {
+	if w.format == JSON {
 		return append(wire.AppendSystem(dst, e, w.typ), '\n'), nil
 	}
 	w.cells = w.cells[:0]
 	if !w.isSelection {
-		w.cells = append(w.cells, e.ID.String(), escape(w.typ), strconv.FormatInt(e.Created, 10), strconv.FormatInt(e.Modified, 10))
+		w.cells = append(w.cells, xlsx.Cell{Text: e.ID.String()}, xlsx.Cell{Text: w.stringCell(w.typ, false)},
+			xlsx.Cell{Kind: xlsx.Number, Text: strconv.FormatInt(e.Created, 10)},
+			xlsx.Cell{Kind: xlsx.Number, Text: strconv.FormatInt(e.Modified, 10)})
 	}
 	first := len(w.cells)
-	w.cells = append(w.cells, make([]string, len(w.layout.Columns))...)
+	w.cells = append(w.cells, make([]xlsx.Cell, len(w.layout.Columns))...)
 	for m := range jsontext.Members(e.JSON) {
 		index, known := w.columnIndex[m.Folded()]
 		if !known {
@@ -196,41 +243,69 @@ func (w *Writer) Append(dst []byte, e *entity.Entity) ([]byte, error) {
 	return w.appendCells(dst), nil
 }
 
-// appendCells appends w.cells as one line. It quotes cells that contain any possible separator, so
-// that the actual separator can be detected.
+// AppendTail appends the end of the file to dst.
+func (w *Writer) AppendTail(dst []byte) []byte {
+	if w.workbook == nil {
+		return dst
+	}
+	return w.workbook.AppendEnd(dst)
+}
+
+// appendCells appends w.cells as one row. In CSV, it quotes cells that contain any possible
+// separator, so that the actual separator can be detected.
 func (w *Writer) appendCells(dst []byte) []byte {
+	defer clear(w.cells) // Free the cells before the caller waits for its client.
+	if w.workbook != nil {
+		return w.workbook.AppendRow(dst, w.cells)
+	}
 	separator := byte(',')
 	if w.layout.DecimalComma {
 		separator = ';'
 	}
 	for _, cell := range w.cells {
-		isNumber := w.layout.DecimalComma && parseNumber(cell, ',').json != ""
-		isEmptyLine := cell == "" && len(w.cells) == 1 // Most readers would skip it.
-		needsQuotes := strings.ContainsAny(cell, separators+"\"\r\n") || cell != strings.TrimSpace(cell)
-		if isEmptyLine || (needsQuotes && !isNumber) {
-			cell = `"` + strings.ReplaceAll(cell, `"`, `""`) + `"`
+		text := cell.Text
+		isEmptyLine := text == "" && len(w.cells) == 1 // Most readers would skip it.
+		needsQuotes := strings.ContainsAny(text, separators+"\"\r\n") || text != strings.TrimSpace(text)
+		if isEmptyLine || (needsQuotes && cell.Kind != xlsx.Number) {
+			text = `"` + strings.ReplaceAll(text, `"`, `""`) + `"`
 		}
-		dst = append(append(dst, cell...), separator)
+		dst = append(append(dst, text...), separator)
 	}
-	clear(w.cells) // Free the cells before the caller waits for its client.
 	dst[len(dst)-1] = '\n'
 	return dst
 }
 
 // cellOf converts a JSON value to a cell in a column with the given types.
-func (w *Writer) cellOf(value []byte, column Type) string {
-	t, cell := typeOf(value), string(value)
+func (w *Writer) cellOf(value []byte, column Type) xlsx.Cell {
+	t, text := typeOf(value), string(value)
 	switch {
 	case t == 0:
-		return ""
+		return xlsx.Cell{}
 	case t == String:
-		return escape(jsontext.Unquote(value))
-	case t&Number != 0 && w.layout.DecimalComma:
-		cell = strings.Replace(cell, ".", ",", 1)
+		return xlsx.Cell{Text: w.stringCell(jsontext.Unquote(value), column != String)}
+	case t == Boolean:
+		return xlsx.Cell{Kind: xlsx.Boolean, Text: text}
+	case t == Structured && w.format == CSV:
+		return xlsx.Cell{Text: escapeJSON(text)}
+	case t == Structured:
+		return xlsx.Cell{Text: text}
+	case w.layout.DecimalComma:
+		text = strings.Replace(text, ".", ",", 1)
+	// A spreadsheet would round a long integer. The header declares that the text is a number.
+	case w.format == XLSX && t == Number|codeLike && column == t:
+		return xlsx.Cell{Text: text}
 	}
-	// Keep spreadsheets from rounding a long integer. The header declares that it is a number.
-	if t == Number|codeLike && column == t {
-		return "'" + cell
+	return xlsx.Cell{Kind: xlsx.Number, Text: text}
+}
+
+// stringCell returns the text of the cell for a string. isMixed is true if its column also has other
+// types, so that the header cannot declare it.
+func (w *Writer) stringCell(text string, isMixed bool) string {
+	if w.format == CSV {
+		return escape(text, isMixed)
 	}
-	return cell
+	if (isMixed || strings.HasPrefix(text, "'")) && isStructured(strings.TrimSpace(strings.TrimLeft(text, "'"))) {
+		return "'" + text
+	}
+	return text
 }
