@@ -45,11 +45,11 @@ func TestConfigFileIsReadExactlyOrRejected(t *testing.T) {
 }
 
 func TestLeadingZerosAreNotOctal(t *testing.T) {
-	padded, err := configure(t, "cache-mib: 0100")
+	padded, err := configure(t, "cache-mb: 0100")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := setting.Of(padded.Config).Lookup("cache-mib").Text(); got != "100" {
+	if got := setting.Of(padded.Config).Lookup("cache-mb").Text(); got != "100" {
 		t.Errorf("got %s, want 100", got)
 	}
 }
