@@ -55,6 +55,7 @@ JS_SOURCES = 'web/**/*.{js,ts}' 'sdk/{src,test}/**/*.{js,ts}' \
 	cmd/trellis/internal/bundle/trellis.d.ts 'cmd/trellis/internal/bundle/node/*.js' \
 	'cmd/trellis/internal/app/starter/*/*.{js,ts}' 'bench/**/*.js' \
 	'api/internal/ext/functions/sandbox/{intl,testdata/node}/*.{js,mjs}' \
+	'internal/collation/*.mjs' \
 	'examples/tracker/{src/*.{ts,tsx,css},test/*.js,functions/index.ts}' \
 	'examples/chat/{public/*.js,test/*.mjs,functions/index.ts}' \
 	'examples/clients/{*.js,example.ts,functions/index.ts}'
@@ -244,6 +245,11 @@ reference:
 intl:
 	ZONES="$$(unzip -Z1 query/ql/zoneinfo.zip)" node api/internal/ext/functions/sandbox/intl/generate.mjs
 	node api/internal/ext/functions/sandbox/testdata/node/record.mjs intl
+
+# Records the orders of Han characters from Node.js 26.
+.PHONY: collation
+collation:
+	node internal/collation/han_gen.mjs
 
 # Replaces the JavaScript engine with QUICKJS_VERSION of the npm package quickjs-wasi, and prints the
 # checksum that TestEngineIsPinned must expect. Also compare LICENSE.quickjs-ng with its upstream.
