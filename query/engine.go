@@ -454,6 +454,7 @@ func (s *search) fingerprint() cursor.Fingerprint {
 		b = binary.BigEndian.AppendUint32(append(b, r.List.List), uint32(r.List.Owner.Collection))
 		b = binary.BigEndian.AppendUint64(b, uint64(r.List.Owner.Seq))
 	}
+	b = s.order.appendCollationVersions(b)
 	var text []byte
 	if r.Query != nil {
 		text = []byte(r.Query.String())

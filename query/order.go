@@ -4,10 +4,10 @@ import (
 	"bytes"
 	"encoding/binary"
 
-	"golang.org/x/text/collate"
 	"golang.org/x/text/language"
 
 	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/internal/collation"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query/cursor"
 	"github.com/trellisdb/trellis/query/ql"
@@ -39,7 +39,7 @@ type order struct {
 	listed       bool       // whether the query reads an activity list, which has its own default order
 	search       *ql.Search // the query's search condition; may be nil
 
-	collators map[string]*collator // by language tag; shared by the matchers of all collections
+	collators map[collation.Order]*collation.Collator // shared by the matchers of all collections
 }
 
 // sortKind identifies the kind of value that a sort key compares.
@@ -62,8 +62,8 @@ type sortKey struct {
 	kind      sortKind
 	property  string
 	desc      bool
-	lat, lng  float64 // origin for sorting by distance, in degrees
-	collation string  // language tag, if kind is byCollation
+	lat, lng  float64         // origin for sorting by distance, in degrees
+	collation collation.Order // used if kind is byCollation
 }
 
 // newOrder returns the sort order of a query. If all entities are in one collection, it drops sort
@@ -93,9 +93,13 @@ func newOrder(q *ql.Query, oldestFirst, oneType bool) (*order, error) {
 	case len(q.Order) > maxSortKeys:
 		return nil, fault.New(fault.IllegalArgument, "too many sort keys: %d (maximum %d)", len(q.Order), maxSortKeys)
 	case o.explicit:
-		o.collators = map[string]*collator{}
+		o.collators = map[collation.Order]*collation.Collator{}
 		for _, k := range q.Order {
 			key := newSortKey(k, circles)
+			key.collation, err = resolveCollation(k.Collation)
+			if err != nil {
+				return nil, err
+			}
 			if oneType && key.kind == byType {
 				continue
 			}
@@ -134,7 +138,7 @@ func newSortKey(k ql.SortKey, circles []*ql.Within) sortKey {
 		key.kind = byType
 	default:
 		if k.Collation != "" {
-			key.kind, key.collation = byCollation, k.Collation
+			key.kind = byCollation
 		}
 		for _, n := range circles {
 			if n.Property == k.Property {
@@ -148,12 +152,34 @@ func newSortKey(k ql.SortKey, circles []*ql.Within) sortKey {
 	return key
 }
 
+// resolveCollation returns the order of a "collate" clause, or the neutral order if tag is empty.
+func resolveCollation(tag string) (collation.Order, error) {
+	if tag == "" {
+		return collation.Order{}, nil
+	}
+	resolved, err := collation.Resolve(language.Make(tag))
+	if err != nil {
+		return collation.Order{}, fault.New(fault.IllegalArgument, "cannot sort with collate '%s': %v", tag, err)
+	}
+	return resolved, nil
+}
+
 // canMergeWalks reports whether the order has sort keys, and compares as much of a string as an
 // index stores. Index walks that are merged by their keys then yield entities in this order.
 func (o *order) canMergeWalks() bool { return !o.isDefault() && o.maxStringLen >= keys.MaxValue }
 
 // isDefault reports whether the order has no sort keys, so that entities are in the default order.
 func (o *order) isDefault() bool { return len(o.keys) == 0 }
+
+// appendCollationVersions appends the nonzero versions of the order's collation keys to dst.
+func (o *order) appendCollationVersions(dst []byte) []byte {
+	for _, key := range o.keys {
+		if key.kind == byCollation && key.collation.Version() != 0 {
+			dst = append(dst, key.collation.Version())
+		}
+	}
+	return dst
+}
 
 // rank converts the sequence number of an entity or edge to its position in the default order.
 // Lower ranks come first.
@@ -187,11 +213,13 @@ func (o *order) matcherSize() (size int) {
 func (l *matcher) sortValue(key int, v *entity.Value) {
 	if k := &l.order.keys[key]; k.kind == byCollation && v.Class == entity.StringClass {
 		if l.order.collators[k.collation] == nil {
-			l.order.collators[k.collation] = &collator{Collator: collate.New(language.Make(k.collation))}
+			l.order.collators[k.collation] = collation.New(k.collation)
 			l.Pace(yieldSteps) // Creating a collator is slow.
 		}
 		l.Spend(keySteps)
-		v = &entity.Value{Class: entity.StringClass, String: l.order.collators[k.collation].key(v.String)}
+		prefix := v.String[:min(len(v.String), 2*keys.MaxValue)] // Only a prefix of the key is compared.
+		collated := l.order.collators[k.collation].Key(prefix)
+		v = &entity.Value{Class: entity.StringClass, String: unsafeString(collated)}
 	}
 	l.scratch = truncateEncoded(keys.AppendValue(l.scratch[:0], v), l.order.maxStringLen)
 	l.updateSortValue(key)
@@ -328,17 +356,4 @@ func (o *order) parse(text []byte) (decodedPosition, bool) {
 	}
 	p.rank = binary.BigEndian.Uint64(rest)
 	return p, true
-}
-
-// collator computes the sort keys of strings in one language.
-type collator struct {
-	*collate.Collator
-	buffer collate.Buffer
-}
-
-// key returns a string whose byte order is the collation order of text. It is valid until the next
-// call. Long strings are truncated, because only a prefix of the key is compared.
-func (c *collator) key(text string) string {
-	c.buffer.Reset()
-	return unsafeString(c.KeyFromString(&c.buffer, text[:min(len(text), 2*keys.MaxValue)]))
 }

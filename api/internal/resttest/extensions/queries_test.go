@@ -81,6 +81,7 @@ func TestStrictRequestsRejectIgnoredInput(t *testing.T) {
 		"ql=a != 1 junk": "query_parse", "ql=select %22a%22 = 1": "query_parse", "ql=select day(a, 'right/UTC'), count(*) group by day": "illegal_argument",
 		"ql=a = null": "query_parse", "ql=a in (" + strings.Repeat("1,", 200) + "1)": "illegal_argument",
 		"ql=not search('a', b)": "illegal_argument", "ql=search('a', b)&filter=search('a', c)": "illegal_argument", "ql=order by a collate 'xx-!'": "illegal_argument",
+		"ql=order by a collate 'bo'": "illegal_argument", "ql=order by a collate 'en-u-co-phonebk'": "illegal_argument",
 		"ql=select a, count(*)": "query_parse", "ql=select count(*), count(*)": "query_parse", "ql=select count(*) order by a": "query_parse",
 		"ql=select count(*) where a = 1 junk": "query_parse", "ql=select count(*)&total=true": "illegal_argument",
 		"ql=select day(a, 'Mars/Olympus'), count(*) group by day": "illegal_argument",
@@ -162,7 +163,7 @@ func TestCollationSortsByLanguage(t *testing.T) {
 	r.OK("POST", "/words", `[{"name":"Zebra"},{"name":"Äpple"},{"name":"apa"},{"name":"Öl"},{"name":"ost"}]`)
 	for order, want := range map[string]string{
 		"": "apa ost Zebra Äpple Öl", "collate 'und'": "apa Äpple Öl ost Zebra", "collate 'sv' desc": "Öl Äpple Zebra ost apa",
-		"desc collate 'und'": "Zebra ost Öl Äpple apa",
+		"desc collate 'und'": "Zebra ost Öl Äpple apa", "collate 'nb'": "apa ost Zebra Äpple Öl",
 	} {
 		if got := apitest.Names(runQuery(r, "/words", "order by name "+order)); got != want {
 			t.Errorf("order %q is %q, want %q", order, got, want)
