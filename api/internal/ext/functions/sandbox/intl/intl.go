@@ -22,9 +22,9 @@ import (
 	"github.com/clipperhouse/uax29/v2/graphemes"
 	lru "github.com/hashicorp/golang-lru/v2"
 	"golang.org/x/text/cases"
-	"golang.org/x/text/collate"
 	"golang.org/x/text/language"
 
+	"github.com/trellisdb/trellis/internal/collation"
 	"github.com/trellisdb/trellis/query/ql"
 )
 
@@ -59,8 +59,10 @@ func Do(op, payload string) (string, error) {
 		result, err = zoneOffset(name, text)
 	case "tag":
 		result, err = parseTag(name)
+	case "collation":
+		result, err = collationOptions(name)
 	case "sortKey":
-		result = sortKey(name, text)
+		result, err = sortKey(name, text)
 	case "toLowerCase":
 		result = cases.Lower(language.Make(name)).String(text)
 	case "toUpperCase":
@@ -154,22 +156,32 @@ func parseTag(text string) (map[string]string, error) {
 	return fields, nil
 }
 
+// collationOptions returns the resolved options of Intl.Collator that depend on the language.
+func collationOptions(tag string) (map[string]bool, error) {
+	order, err := collation.Resolve(language.Make(tag))
+	return map[string]bool{"upperFirst": order.UpperFirst, "ignorePunctuation": order.IgnorePunctuation}, err
+}
+
 type collator struct {
-	*collate.Collator
-	rules string // language tag with collation keywords
+	*collation.Collator
+	tag string // language tag with collation keywords
 }
 
 // collators avoids creating a collator for each string of a sort.
 var collators sync.Pool
 
 // sortKey returns a collation key in base64.
-func sortKey(rules, text string) string {
+func sortKey(tag, text string) (string, error) {
 	c, _ := collators.Get().(*collator)
-	if c == nil || c.rules != rules {
-		c = &collator{collate.New(language.Make(rules)), rules}
+	if c == nil || c.tag != tag {
+		order, err := collation.Resolve(language.Make(tag))
+		if err != nil {
+			return "", err
+		}
+		c = &collator{collation.New(order), tag}
 	}
 	defer collators.Put(c)
-	return base64.StdEncoding.EncodeToString(c.KeyFromString(&collate.Buffer{}, text))
+	return base64.StdEncoding.EncodeToString(c.Key(text)), nil
 }
 
 // graphemeStarts returns the position of each grapheme cluster, in UTF-16 code units.

@@ -169,6 +169,7 @@ return {
   lookup,
   memoize,
   negotiate,
+  parseLocales,
   service,
   unsupported,
 }

@@ -6,40 +6,52 @@ const { choice } = intl
 // The host accepts 16 KiB, so longer strings are collated in chunks.
 const chunkLength = 5000
 
+const levels = { base: 'level1', accent: 'level2', case: 'level1-kc-true', variant: 'level3' }
+
+function hasCollation({ baseName }) {
+  try {
+    return !!intl.call('collation', baseName)
+  } catch {
+    return false
+  }
+}
+
 const compile = intl.memoize((locales, options = {}) => {
-  const locale = intl.firstLocale(locales)
-  const { collation = locale.co, caseFirst = locale.kf, numeric = locale.kn === 'true' } = options
-  const collations = { de: 'default phonebk', zh: 'default pinyin stroke' }[locale.language]
+  const locale = intl.parseLocales(locales).find(hasCollation) ?? intl.firstLocale(locales)
+  const { collation = locale.co ?? 'default', numeric = locale.kn === 'true' } = options
+  const sensitivity = choice(options, 'sensitivity', 'base accent case variant', 'variant')
+  const caseFirst = choice(options, 'caseFirst', 'upper lower false', locale.kf)
+  if (!/^[a-z\d]{3,8}$/.test(collation))
+    throw new RangeError(`collation must be a type such as phonebk (got ${collation})`)
+  let rules = `${locale.baseName}-u-ks-${levels[sensitivity]}`
+  if (collation !== 'default') rules += `-co-${collation}`
+  if (caseFirst) rules += `-kf-${caseFirst}`
+  if (numeric) rules += '-kn-true'
+  if (options.ignorePunctuation !== undefined)
+    rules += options.ignorePunctuation ? '-ka-shifted' : '-ka-noignore'
+  const { upperFirst, ignorePunctuation } = intl.call('collation', rules)
   const resolved = {
     locale: locale.tag,
     usage: choice(options, 'usage', 'sort search', 'sort'),
-    sensitivity: choice(options, 'sensitivity', 'base accent variant', 'variant'),
-    ignorePunctuation: !!options.ignorePunctuation,
-    collation: choice({ collation }, 'collation', collations ?? 'default', 'default'),
+    sensitivity,
+    ignorePunctuation,
+    collation: `${collation}`,
     numeric: !!numeric,
-    caseFirst: choice({ caseFirst }, 'caseFirst', 'false lower', 'false'),
+    caseFirst: caseFirst ?? (upperFirst ? 'upper' : 'false'),
   }
-  const levels = { base: 'level1', accent: 'level2', variant: 'level3' }
-  // Package collate finds the Norwegian rules only under nn.
-  let rules = `${locale.baseName.replace(/^n[bo]\b/, 'nn')}-u-ks-${levels[resolved.sensitivity]}`
-  if (resolved.collation !== 'default') rules += `-co-${collation}`
-  // Each number gets its length as a prefix, so that longer numbers sort later.
-  const withLength = (_, digits) => `${digits.length}`.padStart(5, '0') + digits
   // Keys are cached, so that sorting calls the host once for each string.
   const keys = new Map()
   let cachedBytes = 0
   function keyOf(value) {
-    let text = (value = `${value}`)
-    if (numeric) text = text.replace(/0*(\d+)/g, withLength)
-    if (resolved.ignorePunctuation) text = text.replace(/[\p{P}\s]/gu, '')
+    const text = `${value}`
     let key = ''
     for (let i = 0; i === 0 || i < text.length; i += chunkLength)
       key += atob(intl.call('sortKey', `${rules} ${text.slice(i, i + chunkLength)}`))
-    if ((cachedBytes += key.length + value.length + 64) > 4 << 20) {
+    if ((cachedBytes += key.length + text.length + 64) > 4 << 20) {
       keys.clear()
       cachedBytes = 0
     }
-    keys.set(value, key)
+    keys.set(text, key)
     return key
   }
   function compare(a, b) {
@@ -132,7 +144,7 @@ const changeCase = (method) => (text, locales) => {
 let defaultCollator
 
 return {
-  Collator: intl.service(Collator, () => true),
+  Collator: intl.service(Collator, hasCollation),
   ListFormat: intl.service(ListFormat),
   Segmenter: intl.service(Segmenter, () => true),
   localeCompare(a, b, locales, options) {
