@@ -1920,7 +1920,7 @@ declare class Management extends Client<Admin> {
      * Imports a CSV, .xlsx or JSON file, and waits for the job. Invalid rows are skipped, so check
      * `failed`. If the job fails, it throws a `ConflictError` whose `data` is the result.
      */
-    importRows(organization: string, application: string, collection: string, file: Blob | string, options: ImportOptions): Promise<ImportResult>;
+    importRows(organization: string, application: string, collection: string, file: Blob | Uint8Array | string, options: ImportOptions): Promise<ImportResult>;
     /** Returns an application's inefficient queries, and the nodes whose queries are missing. */
     getAdvice(organization: string, application: string, options?: RequestOptions): Promise<{
         queries: InefficientQuery[];

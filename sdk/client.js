@@ -4011,7 +4011,7 @@ var Management = class extends Client {
    */
   importRows(organization, application, collection, file, options) {
     const path = applicationPath(organization, application) + "/imports";
-    const blob = typeof file === "string" ? new Blob([file]) : file;
+    const blob = file instanceof Blob ? file : new Blob([file]);
     return runImport(this, path, collection, blob, options);
   }
   /** Returns an application's inefficient queries, and the nodes whose queries are missing. */

@@ -389,11 +389,11 @@ export class Management extends Client<Admin> {
     organization: string,
     application: string,
     collection: string,
-    file: Blob | string,
+    file: Blob | Uint8Array | string,
     options: ImportOptions,
   ): Promise<ImportResult> {
     const path = applicationPath(organization, application) + '/imports'
-    const blob = typeof file === 'string' ? new Blob([file]) : file
+    const blob = file instanceof Blob ? file : new Blob([file as BlobPart])
     return runImport(this, path, collection, blob, options)
   }
 

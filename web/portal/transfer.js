@@ -62,7 +62,7 @@ export function Transfer({ path }) {
       description="An export contains the application's entities, connections, files, permissions, rules and counters. It does not contain passwords." />
     <${Card} title="Export"><${Export} path=${path} /><//>
     <${Card} title="Import"><${Import} path=${`${managementPath(path)}/import`} /><//>
-    <${Card} title="Single collection (CSV or JSON)">
+    <${Card} title="Single collection (CSV, .xlsx or JSON)">
       <p>Use the <i>Import</i> and <i>Download</i> buttons on a collection's page. Recent tasks and their files are listed here.</p>
       <${Jobs} path=${path} />
     <//>`

@@ -45,7 +45,7 @@ func TestCommandsAreProposedThroughThisPackage(t *testing.T) {
 		"base/cluster/cluster.go",
 		"ext/functions/actionwrites.go",
 		"ext/functions/throttle.go",
-		"ext/transfer/fileimport.go",
+		"ext/transfer/fileimportstep.go",
 		"ext/validation/proposer.go",
 		"usergrid/entities/propose.go",
 		"usergrid/roles/bans.go", "usergrid/roles/bans.go",

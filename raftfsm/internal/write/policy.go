@@ -191,7 +191,7 @@ var (
 	Deployment = Policy{Name: "Roles and groups of a deployment", SkipSchema: true}
 
 	// RowImport is for the rows of a JSON or CSV file.
-	RowImport = Policy{Name: "Import of JSON or CSV rows", References: ReferencesAllowSelf, Trigger: TriggerSkipped}
+	RowImport = Policy{Name: "Import of rows", References: ReferencesAllowSelf, Trigger: TriggerSkipped}
 
 	// ExportImport is for the entities of an export, which have already passed through the hook.
 	ExportImport = Policy{Name: "Import of an export", Hook: HookSkipped, References: ReferencesAllowSelf, Trigger: TriggerSkipped}

@@ -98,7 +98,15 @@ function ImportForm({ path, collection, settings, started }) {
   const [file, setFile] = useState(/** @type {File | undefined} */ (undefined))
   const [options, setOptions] = useState(/** @type {Options} */ ({}))
   /** @type {Change} */
-  const change = (changes) => setOptions((/** @type {Options} */ old) => ({ ...old, ...changes }))
+  const change = (changes) => {
+    // Lines and columns belong to one sheet.
+    const reset = 'sheet' in changes && {
+      headerLine: undefined,
+      lastLine: undefined,
+      columns: undefined,
+    }
+    setOptions((/** @type {Options} */ old) => ({ ...old, ...reset, ...changes }))
+  }
   const format = file && formatOf(file)
   const body = { ...options, collection, format, fileName: file?.name, size: file?.size }
   const check = useDryRun(path, file?.size ? file : undefined, body)
@@ -140,6 +148,7 @@ function ImportForm({ path, collection, settings, started }) {
     event.target.dispatchEvent(new Event('change'))
   }
   const props = { options, change }
+  const isBlocked = check.job?.state === 'FAILED' || check.job?.preview?.questions.length > 0
   const columns = latest.current?.columns ?? []
   return html`<form onSubmit=${submit} onKeyDown=${applyOnEnter}>
     <${Field} label="File (CSV, .xlsx, JSON, JSON Lines or GeoJSON)">
@@ -149,13 +158,13 @@ function ImportForm({ path, collection, settings, started }) {
       file &&
       file.size > 0 &&
       html`<${FileOptions} format=${format} sheets=${latest.current?.sheets} ...${props} />
-      ${columns.length > 0 && html`<${Columns} columns=${columns} format=${format} ...${props} />`}
+      ${columns.length > 0 && html`<div class="columns"><h3>Columns</h3><${Columns} columns=${columns} format=${format} ...${props} /></div>`}
       <${Constants} key=${file} change=${change} />
       <${CheckResult} path=${path} check=${check} ...${props} />`
     }
     <${ErrorMessage} error=${error} />
-    <p><button class="primary" disabled=${busy || check.job?.preview?.questions.length > 0}>Import</button></p>
-    <p class="quiet">Rows that break the collection's schema or keys are skipped and listed here. After the upload, you can leave this page.</p>
+    <p><button class="primary" disabled=${busy || isBlocked}>Import</button></p>
+    <p class="quiet">The preview does not check schemas, unique keys, hooks or changes since an export. Rows that fail are skipped and listed here. After the upload, you can leave this page.</p>
   </form>`
 }
 

@@ -112,6 +112,13 @@ export function FileOptions({ format, ...props }) {
   </details>`
 }
 
+/** @type {Record<string, (choice: string) => string>} */
+const labels = {
+  lastLine: (line) => `Import up to line ${line}`,
+  headerLine: (line) => (line === '0' ? 'There is no header' : `The header is in line ${line}`),
+  columns: (header) => `Import as ${header.split(':').pop()}`,
+}
+
 /**
  * A question about the file, with the means to answer it in one step.
  * @param {{question: Question, options: Options, change: Change}} props
@@ -129,6 +136,6 @@ export function QuestionField({ question, options, change }) {
     ${
       hasMany
         ? html`<${OptionField} name=${option} options=${options} change=${change} />`
-        : html`<p>${choices.map((choice) => html`<button type="button" onClick=${() => answer(choice)}>${values?.[choice] ?? choice}</button> `)}</p>`
+        : html`<p>${choices.map((choice) => html`<button type="button" onClick=${() => answer(choice)}>${values?.[choice] ?? labels[option]?.(choice) ?? choice}</button> `)}</p>`
     }</div>`
 }

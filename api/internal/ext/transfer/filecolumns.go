@@ -50,11 +50,14 @@ func (s *importStep) declareColumns(ctx context.Context, columns []rows.Column) 
 		if stored, ok := s.StoredNames[i]; ok {
 			c.Name, c.IsFlat = stored.Name, stored.IsFlat
 		}
-		if s.typ.BuiltInName() == "devices" && strings.Contains(casefold.String(c.Name), ".notifier.") {
+		if strings.Contains(casefold.String(c.Name), ".notifier.") { // Usergrid gives push tokens such names.
 			c.IsFlat = true
 		}
 		if declared, ok := classTypes[s.typ.Class(c.Name)]; ok {
 			c.Type = declared
+		}
+		if folded := casefold.String(c.Name); slices.Contains(s.typ.Unique, folded) {
+			c.Name = folded
 		}
 		if settings.Schema != "" && !schema.Dropped(c.Name) && !c.IsSkipped {
 			if err := applySchema(session, settings.Schema, c); err != nil {

@@ -83,7 +83,7 @@ func (s *importStep) decode(ctx context.Context) (background.Step, error) {
 // checkIsText returns an error for the binary files that users are likely to upload.
 func checkIsText(head []byte) error {
 	for signature, remedy := range map[string]string{
-		"PK\x03\x04":       "if it is a workbook, set the format to xlsx, and otherwise unpack it",
+		"PK\x03\x04":       "save a workbook as .xlsx and set the format to xlsx, or unpack an archive",
 		"\xd0\xcf\x11\xe0": "save the workbook as .xlsx without a password, and set the format to xlsx",
 		"\x1f\x8b":         "decompress it",
 	} {

@@ -46,6 +46,9 @@ type fileImport struct {
 	Survey      rows.Survey   `json:"Table,omitzero"` // first pass over a table, which precedes the import
 	DryRun      bool          `json:"DryRun,omitempty"`
 	Valid       uint64        `json:"Valid,omitempty"` // number of rows that a dry run has accepted
+	// Checked is the position of the second pass over a JSON file, and IsChecked is true after it.
+	Checked   rows.Position `json:"Checked,omitzero"`
+	IsChecked bool          `json:"IsChecked,omitempty"`
 	// Unmapped lists the names in Mapping that no JSON record has had so far.
 	Unmapped []string `json:"Unmapped,omitempty"`
 	Exported bool     `json:"Exported"`          // whether a row was exported by a server; see isExportedEntity
@@ -76,7 +79,8 @@ type fileImport struct {
 }
 
 // warnExported reports the properties that are dropped from the rows that a server exported.
-const warnExported = "exported entities were imported as new entities, without uuid, type, created, modified, metadata and file-metadata"
+const warnExported = "exported entities were imported as new entities, without uuid, type, created, modified, metadata and file-metadata; " +
+	"to update them instead, use the key uuid"
 
 const (
 	warnRenamed = "columns were renamed because their names are reserved or repeated, for example to original_type or price_2"

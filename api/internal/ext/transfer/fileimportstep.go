@@ -3,7 +3,6 @@ package transfer
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"slices"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // importStep is one step of a file import. The steps decode the file, survey it, and then store its
@@ -30,7 +30,6 @@ type importStep struct {
 	text *storedFile // as UTF-8; set once the file has been decoded
 	typ  *schema.Type
 
-	config   *rows.Config // of the most recent reader
 	planner  *planner
 	declared *model.Paths // see keepOriginals
 }
@@ -110,11 +109,35 @@ func (s *importStep) survey() (isDone bool, err error) {
 		}
 		return s.Survey.Done, err
 	}
-	if s.At != (rows.Position{}) {
+	if s.IsChecked || s.At != (rows.Position{}) {
 		return true, nil
 	}
-	err = s.Outline.Advance(s.text, surveyBytes)
-	return s.Outline.Done, err
+	if err := s.Outline.Advance(s.text, surveyBytes); err != nil {
+		return false, err
+	}
+	if !s.Outline.Done {
+		return false, nil
+	}
+	return s.checkRecords()
+}
+
+// checkRecords advances the second pass over a JSON file, and reports whether it is complete.
+func (s *importStep) checkRecords() (isDone bool, err error) {
+	cfg := &rows.Config{Format: s.Format, Mapping: s.Mapping, Outline: s.Outline}
+	r, err := rows.NewReader(s.text, cfg, s.Checked)
+	if err != nil {
+		return false, err
+	}
+	if s.IsChecked, err = r.Check(surveyBytes); err != nil {
+		return false, err
+	}
+	s.Checked = r.Position()
+	unused := cfg.Mapping.Unused()
+	s.Unmapped = slices.DeleteFunc(s.Unmapped, func(name string) bool { return !slices.Contains(unused, name) })
+	if s.IsChecked && len(s.Unmapped) > 0 {
+		return false, fault.New(fault.IllegalArgument, `no record has the property %.100q, which "columns" names`, slices.Min(s.Unmapped))
+	}
+	return s.IsChecked, nil
 }
 
 // prepare loads what the rows depend on. It returns false while the index of the key is being built.
@@ -165,11 +188,11 @@ func (s *importStep) prepare(ctx context.Context) (isReady bool, err error) {
 
 // newReader returns a reader for the rows that the import has not processed yet.
 func (s *importStep) newReader(ctx context.Context) (*rows.Reader, error) {
-	s.config = &rows.Config{
+	cfg := &rows.Config{
 		Format: s.Format, Mapping: s.Mapping, Outline: s.Outline, Dialect: s.Dialect, Survey: s.Survey, Typed: s.Typed, Updates: s.Key != nil,
 		Declare: func(columns []rows.Column) error { return s.declareColumns(ctx, columns) },
 	}
-	return rows.NewReader(s.text, s.config, s.At)
+	return rows.NewReader(s.text, cfg, s.At)
 }
 
 // importBatch stores the next rows, or finishes the job if there are none.
@@ -182,8 +205,6 @@ func (s *importStep) importBatch(ctx context.Context, r *rows.Reader) (step back
 	if err != nil {
 		return step, err
 	}
-	unused := s.config.Mapping.Unused()
-	s.Unmapped = slices.DeleteFunc(s.Unmapped, func(name string) bool { return !slices.Contains(unused, name) })
 	if op, ok := b.op.(*command.ImportEntities); ok && s.Creates && !s.Repeats {
 		change, err := allowRepeatedNames(s.file.view, s.file.app, op)
 		if err != nil {
@@ -236,8 +257,13 @@ func (s *importStep) finish(ctx context.Context, r *rows.Reader) (step backgroun
 		}
 	}
 	warnings := slices.Concat(s.warnings(), r.Warnings(), skipped)
-	if len(s.Unmapped) > 0 {
-		warnings = append(warnings, fmt.Sprintf(`no record has the property %.60q of the field "columns"`, slices.Min(s.Unmapped)))
+	counts, _, err := tables.JobFiles.In(s.file.app).Of(s.task.ID).Get(s.file.view, 0)
+	if err != nil {
+		return step, err
+	}
+	hadEntities := slices.ContainsFunc(s.StoredTypes, func(t rows.Type) bool { return t != 0 })
+	if s.Key != nil && hadEntities && counts.Existing == 0 && counts.Imported > 0 {
+		warnings = append(warnings, warnNoMatch)
 	}
 	if s.DryRun {
 		preview, err := s.preview(ctx)

@@ -29,7 +29,7 @@ func parseFormat(body jsontext.Value) (rows.Format, error) {
 
 // dialectFormats lists the formats to which each field of a dialect applies.
 var dialectFormats = map[string][]rows.Format{
-	"encoding": {rows.CSV, rows.JSON}, "separator": {rows.CSV}, "decimal": {rows.CSV}, "quoting": {rows.CSV}, "sheet": {rows.XLSX},
+	"encoding": {rows.CSV, rows.JSON}, "separator": {rows.CSV}, "decimal": tableFormats, "quoting": {rows.CSV}, "sheet": {rows.XLSX},
 	"dateOrder": tableFormats, "timeZone": tableFormats, "headerLine": tableFormats, "lastLine": tableFormats,
 }
 

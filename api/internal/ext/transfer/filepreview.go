@@ -12,6 +12,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/background"
 	"github.com/trellisdb/trellis/api/internal/ext/transfer/rows"
+	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
@@ -90,6 +91,13 @@ func (s *importStep) preview(ctx context.Context) (*Preview, error) {
 	}
 	p.Rows = p.Rows[:min(len(p.Rows), previewRows)]
 	for _, c := range r.Columns() {
+		switch isKey := slices.Contains(s.Key, casefold.String(c.Name)); {
+		case !schema.Dropped(c.Name), isKey:
+		case s.Exported || s.Managed:
+			c.IsSkipped = true
+		default:
+			c.Name = originalPrefix + c.Name
+		}
 		p.Columns = append(p.Columns, PreviewColumn{c.Header, c.Name, c.Type.String(), c.IsSkipped})
 	}
 	if s.Format == rows.JSON {

@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"bytes"
 	"context"
 	"slices"
 	"strings"
@@ -159,20 +160,32 @@ func (rr *referenceRows) resolveOne(ctx context.Context, r *entity.Reference, va
 	if err != nil {
 		return nil, err
 	}
+	var found []byte
 	for _, properties := range alternatives {
 		for _, asNumbers := range []bool{false, true} {
 			id, err := rr.lookUp(ctx, r, conditionOf(slices.Concat(properties, scope), asNumbers))
-			if id != nil {
-				return id, nil
-			}
+			switch {
 			// A query fails if it compares a declared property with a value of another type.
-			if err != nil && !fault.Is(err, fault.IllegalArgument) {
+			case err != nil && !fault.Is(err, fault.IllegalArgument):
 				return nil, err
+			case id == nil:
+			case found != nil && !bytes.Equal(id, found):
+				return nil, errSeveralTargets(r, string(value))
+			default:
+				found = id
 			}
 		}
 	}
-	return nil, fault.New(fault.InvalidReference, "property %.100q: no entity of %s matches %.100s; "+
-		"use a UUID or a name, or a column such as %.100q", r.Property, r.Collection, value, r.Property+".code")
+	if found == nil {
+		return nil, fault.New(fault.InvalidReference, "property %.100q: no entity of %s matches %.100s; "+
+			"correct the value, or import its target first", r.Property, r.Collection, value)
+	}
+	return found, nil
+}
+
+func errSeveralTargets(r *entity.Reference, value string) error {
+	return fault.New(fault.InvalidReference, "property %.100q: several entities of %s match %.200s; "+
+		"use a UUID, or name a unique key in the header, as in %.100q", r.Property, r.Collection, value, r.Property+".code")
 }
 
 // isLiteral reports whether a member of a row holds its final value.
@@ -247,8 +260,7 @@ func (rr *referenceRows) lookUp(ctx context.Context, r *entity.Reference, condit
 	var id []byte
 	err = set.each(ctx, "", func(e *entity.Entity) error {
 		if id != nil {
-			return fault.New(fault.InvalidReference, "property %.100q: several entities of %s match %.200s; use a UUID or a unique key",
-				r.Property, r.Collection, strings.TrimPrefix(condition, "where "))
+			return errSeveralTargets(r, strings.TrimPrefix(condition, "where "))
 		}
 		id = model.Quote(e.ID.String())
 		return nil

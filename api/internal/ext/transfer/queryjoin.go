@@ -1,9 +1,9 @@
 package transfer
 
 import (
-	"strings"
+	"slices"
 
-	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/base/projection"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
@@ -22,7 +22,8 @@ type joinedColumn struct {
 	reference, path string // case-folded
 	collection      entity.CollectionID
 	typ             string
-	alias           string // random name under which the value is added to an entity
+	alias           string                 // random name under which the value is added to an entity
+	projection      *projection.Projection // selects the path
 }
 
 // findJoins replaces the property of each column that follows a reference with an alias. The query
@@ -50,6 +51,8 @@ func (f *resultSet) findJoins(columns []ql.Column) error {
 		if j.collection, _, err = storage.ReadCollectionID(f.view, app, model.TargetOf(&settings, reference)); err != nil {
 			return err
 		}
+		column := ql.Column{Label: j.alias, Property: j.path}
+		j.projection = projection.Of(&ql.Query{Columns: []ql.Column{column}, Labeled: true})
 		f.joins = append(f.joins, j)
 		columns[i].Property = j.alias
 		q.Columns[i].Property = reference
@@ -111,20 +114,13 @@ func (f *resultSet) targetValue(j *joinedColumn, quotedID []byte) ([]byte, error
 	if !exists {
 		return []byte("null"), err
 	}
-	return valueAt(wire.AppendSystem(nil, &target, j.typ), j.path), err
-}
-
-// valueAt returns the value at a case-folded path within nested objects, or null.
-func valueAt(value []byte, path string) []byte {
-	if value[0] != '{' {
-		return []byte("null")
+	defer j.projection.Reset(j.projection.Mark())
+	object, err := j.projection.ReduceStored(&target, j.typ, func(int) error { return nil })
+	if err != nil {
+		return nil, err
 	}
-	if m, found := jsontext.Find(value, path); found {
-		return m.Value
+	if m, found := jsontext.Find(object, j.alias); found {
+		return slices.Clone(m.Value), nil
 	}
-	name, rest, _ := strings.Cut(path, ".")
-	if m, found := jsontext.Find(value, name); found {
-		return valueAt(m.Value, rest)
-	}
-	return []byte("null")
+	return []byte("null"), nil
 }

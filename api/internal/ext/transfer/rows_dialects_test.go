@@ -81,11 +81,12 @@ func TestTablesInEveryLocaleGiveTheSameRows(t *testing.T) {
 		lines = append(lines[:len(lines):len(lines)], strings.Join(header, l.separator))
 		var want []any
 		for i := range rapid.IntRange(2, 12).Draw(t, "rows") {
-			line, object := fmt.Sprint("r", i), map[string]any{"id": fmt.Sprint("r", i)}
+			line, object := strconv.Itoa(i), map[string]any{"id": float64(i)}
 			for j, draw := range columns {
 				cell, value := draw()
 				text, isString := value.(string)
-				if i > 0 && (!isString || text != cell) && rapid.IntRange(0, 5).Draw(t, "presence") == 0 {
+				mayLack := i > 0 && j > 0 && (!isString || text != cell)
+				if mayLack && rapid.IntRange(0, 5).Draw(t, "presence") == 0 {
 					cell = rapid.SampledFrom([]string{"", "n/a", "#N/A", "NULL"}).Draw(t, "mark")
 				} else {
 					object[header[j+1]] = value

@@ -28,6 +28,8 @@ import (
 
 const warnManaged = "the server manages uuid, type, created, modified and file-metadata, so those columns were not written"
 
+const warnNoMatch = "no row had the key of a stored entity, so all rows were created; check that the key has kept any leading zeros"
+
 // errRecreates completes the error of a row that has a UUID, but matches no entity.
 const errRecreates = "it has a uuid, so its entity may have been deleted since the export; empty that cell, or confirm with --allow-recreate (allowRecreate)"
 
@@ -138,6 +140,9 @@ func (im *fileImport) addKeyedRow(p *planner, b *batch, typ *schema.Type, row ro
 	item.Lookalike = im.lookalikeKey(item.Patch)
 	size := len(item.Patch) + len(item.Lookalike) + len(item.Create.JSON)
 	for _, doubt := range row.Doubts {
+		if im.DryRun && doubt.Error != "" { // The import accepts the cell only if it changes nothing.
+			return fault.New(fault.IllegalArgument, "%s", doubt.Error)
+		}
 		item.Doubts = append(item.Doubts, command.CellDoubt(doubt))
 		item.CreateError = cmp.Or(item.CreateError, doubt.Error)
 		size += len(doubt.Column) + len(doubt.Value) + len(doubt.Error)

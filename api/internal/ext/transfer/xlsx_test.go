@@ -74,6 +74,8 @@ var sheets = []struct{ properties, sheet, want string }{
 	{`date1904="1"`, `<row><c s="1"><v>44575</v></c></row>` + endOfSheet, "2026-01-15\n"},
 	{"", `<row><c><v>1</v></c></row>`, "…(unexpected EOF)…"},
 	{"", `<row><c t="s"><v>-1</v></c></row>` + endOfSheet, "…cell A1 refers to a missing string…"},
+	{"", `<row><c><f>B2*2</f><v></v></c></row>` + endOfSheet, "formula in cell A1 has no saved result…"},
+	{"", `<row><c r="XFD1"><v>1</v></c></row>` + endOfSheet, "cell XFD1 must be empty…"},
 	{"", `<row r="9999999999"/>` + endOfSheet, "…has an invalid number…"},
 	{"", `<row><c r="ZZZZZZZZZZZZZZZ1"><v>1</v></c></row>` + endOfSheet, "…at an invalid position…"},
 }

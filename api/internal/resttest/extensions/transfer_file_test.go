@@ -189,7 +189,7 @@ func TestReservedColumnsAreRenamed(t *testing.T) {
 	t.Parallel()
 	w := resttest.NewTransferEnv(t)
 	const id = "01a2ae96-3987-7075-90ec-e3f11a51e148"
-	job := waitForJob(w, uploadImport(w, resttest.ShopManagement, "items", "csv", "name,uuid,Type,created,modified,original_type\n"+
+	job := waitForJob(w, uploadImport(w, resttest.ShopManagement, "items", "csv", "name,uuid,Type,created:string,modified,original_type\n"+
 		"shoe,"+id+",boot,2020-01-01\n"+
 		"exported,"+id+",item,1.79823E+12,1798230000000\n"+
 		"dated,"+id+",invoice,20240105,20240106\n"+
@@ -232,8 +232,8 @@ func TestColumnsHaveOneType(t *testing.T) {
 	w := resttest.NewTransferEnv(t)
 	envFor(w, "shop", "POST", "/items/_settings", `{"schema":{"$defs":{"code":{"type":["string","null"]}},"allOf":[{"properties":{
 		"area":{"$ref":"#/$defs/code"},"count":{"anyOf":[{"type":"integer"},{"type":"null"}]},"sold":{"type":"boolean"},"size":{"enum":["1","2"]}}}]}}`)
-	job := waitForJob(w, uploadImport(w, resttest.ShopManagement, "items", "csv", "name;zip;price;AREA;count;sold;size;\n1,5;80331;1.234;89;007;1;2;Gr\xfc\xdfe\n"+
-		strings.Repeat(strings.Repeat(";", 1023)+"\n", 4200)+"b;01067;0,5\nc;;;;n/a\n"))
+	job := waitForJob(w, uploadImport(w, resttest.ShopManagement, "items", "csv", "name;zip;price;AREA;count;sold;size;\n1,5;80331;1.234;89;007;1;2;Grüße\n"+
+		strings.Repeat(strings.Repeat(";", 1023)+"\n", 4200)+"b;01067;0,5\nc;;;;many\n"))
 	if job.File.Imported != 2 || job.File.Failed != 1 || len(job.File.Warnings) != 2 || job.File.Message != "" {
 		t.Errorf("%+v %+v", job, job.Progress)
 	}

@@ -29,10 +29,10 @@ func TestNewCollectionKeepsEveryRow(t *testing.T) {
 			{"json", `[{"name":1},{"name":"1"},{"name":["a"]},{"name":{"a":1}}]`, 4, true, `"name":["a"]`},
 			{"csv", "name,id\n007,1\nall,1\n10000000-0000-4000-8000-000000000001,1\n" + long + "a,1\n" + long + "b,1\n,1\n,1\n", 7, false, `"name":"007","id":1`},
 			{"csv", "timestamp,uuid,type\n0,7,a\n-5,7,a\n", 2, false, `"timestamp":-5,"original_uuid":7,"original_type":"a"`},
-			{"csv", "Name,Owner,Sepal.Length\na,x,1\nb,y,2\n", 2, false, `"Sepal.Length":2`},
+			{"csv", "Name,Owner,Sepal.Length\na,x,1\nb,y,2\n", 2, false, `"Sepal":{"Length":2}`},
 			{"json", `[{"NAME":"a","OWNER":"x","owner.id":1,"name.first":"b","location":{"lat":1,"lon":2}}]`, 1, false, `name.first":"b"`},
 			{"json", `[{"a":1,"A":2}]`, 1, false, `"a":1,"A_2":2`},
-			{"csv", "File-Metadata.x,name\n2,a\n", 1, false, `"original_File-Metadata.x":2`},
+			{"csv", "File-Metadata.x,name\n2,a\n", 1, false, `"original_File-Metadata":{"x":2}`},
 		} {
 			collection := fmt.Sprintf("table%ds", i)
 			job := waitForJob(w.TransferEnv, uploadImport(w.TransferEnv, "/management/orgs/acme/apps/"+app, collection, tc.format, tc.text))

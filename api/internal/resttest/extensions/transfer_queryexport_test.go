@@ -87,7 +87,7 @@ func TestExportQueryEscapesUntrustedNames(t *testing.T) {
 	const name = `=a.hta%22%3B%20x%3D%22s`
 	envFor(w, "shop", "POST", "/"+name, `{"=HYPERLINK(\"http://x.test\")":1,"@a":2}`)
 	rows, err := csv.NewReader(strings.NewReader(exportQuery(w, "csv", name, ""))).ReadAll()
-	if err != nil || len(rows) != 2 || rows[1][1][0] != '\'' || rows[0][4] != `'=HYPERLINK("http://x.test")` || rows[0][5] != "'@a" {
+	if err != nil || len(rows) != 2 || rows[1][1][0] != '\'' || rows[0][4] != `'=HYPERLINK("http://x.test"):number` || rows[0][5] != "'@a" {
 		t.Errorf("%v %q", err, rows)
 	}
 }

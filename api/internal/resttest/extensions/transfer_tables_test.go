@@ -196,3 +196,17 @@ func TestDryRunShowsWhatWouldBeStored(t *testing.T) {
 	importWith(w, "wares", "csv", options, file)
 	wantRows(w, "wares", `[`+first+`,{"price":{"net":2},"Tag":"2026-02-02","original_type":"b","shop":7}]`)
 }
+
+func TestUpdateKeepsTheStoredTypes(t *testing.T) {
+	t.Parallel()
+	w := resttest.NewTransferEnv(t)
+	w.Must("POST", "/acme/shop/edits", w.Admin, `[{"name":"a","price":"n/a"},{"name":"b","price":"2,60"}]`)
+	const stored = `[{"name":"a","price":1,"at":"2026-01-15T08:00:00.000Z"},{"name":"b","price":2,"at":"2026-01-16T08:00:00.000Z"}]`
+	w.Must("POST", "/acme/shop/parts", w.Admin, stored)
+	wantParts(t, importWith(w, "parts", "xlsx", `"key":"name"`, exportQuery(w, "xlsx", "edits", "select name, price")), "0 updated, 2 failed")
+	wantParts(t, importWith(w, "parts", "csv", `"key":"name","dryRun":true`, "name,price\na,n/a\nb,01067\n"), "2 failed")
+	wantParts(t, importWith(w, "parts", "csv", `"key":"name"`, "name,at\na,15.8.2026 10:00\n"), "0 updated", "timeZone")
+	wantParts(t, importWith(w, "parts", "json", `"columns":{"secrett":null}`, `[{"secret":1}]`), "0 created", "no record has")
+	wantParts(t, importWith(w, "parts", "csv", `"key":"name"`, exportQuery(w, "csv", "parts", "")), "2 updated")
+	wantRows(w, "parts", stored)
+}

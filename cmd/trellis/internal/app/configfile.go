@@ -62,7 +62,9 @@ func parseConfigFile(name string, text []byte, lookup func(variable string) (str
 func (f *configFile) parse(text []byte, path string) error {
 	var root yaml.Node
 	decoder := yaml.NewDecoder(bytes.NewReader(text))
-	if err := decoder.Decode(&root); err != nil {
+	if err := decoder.Decode(&root); errors.Is(err, io.EOF) {
+		return fmt.Errorf("%s: file is empty", f.name)
+	} else if err != nil {
 		return client.ExplainYAMLError(f.name, text, err)
 	}
 	if err := decoder.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
@@ -122,6 +123,7 @@ func (r *rowImport) applyFlags(cmd *cobra.Command) error {
 // formatsByExtension lists the files that are not JSON.
 var formatsByExtension = map[string]string{
 	".csv": "csv", ".tsv": "csv", ".tab": "csv", ".txt": "csv", ".xlsx": "xlsx", ".xlsm": "xlsx",
+	".xls": "csv", ".ods": "csv", // The server explains how to convert them, unless they are text.
 }
 
 // checkFlags returns an error for input that does not apply to the chosen kind of import.
@@ -132,6 +134,8 @@ func (r *rowImport) checkFlags(cmd *cobra.Command, files []string) error {
 		}
 	}
 	switch {
+	case r.Collection == "" && formatsByExtension[strings.ToLower(filepath.Ext(files[0]))] != "" && !cmd.Flags().Changed("from"):
+		return fmt.Errorf("%s is a table, so --collection must name the collection for its rows", files[0])
 	case r.Collection == "":
 		return rejectFlags(cmd, "requires --collection", "key", "format", "encoding", "separator", "decimal", "records",
 			"sheet", "quoting", "date-order", "time-zone", "header-line", "last-line", "column", "skip", "set", "dry-run")
@@ -149,6 +153,7 @@ type importJob struct {
 	State   string         `json:"state"`
 	Message string         `json:"errorMessage"`
 	Done    uint64         `json:"done"` // in bytes
+	DryRun  bool           `json:"dryRun"`
 	Preview *importPreview `json:"preview"`
 	File    struct {
 		UUID     string   `json:"uuid"`
@@ -172,6 +177,9 @@ func (im *importCommand) importRows(ctx context.Context, request rowImport, path
 	}
 	if !info.Mode().IsRegular() {
 		return fmt.Errorf("%s must be a regular file", path)
+	}
+	if info.Size() == 0 {
+		return fmt.Errorf("%s is empty", path)
 	}
 	request.FileName = filepath.Base(path)
 	request.Size = info.Size()
@@ -269,8 +277,8 @@ func (im *importCommand) reportJob(ctx context.Context, jobPath, name string, jo
 		im.printf("dry run: the import needs answers; nothing was stored")
 		return client.ErrReported
 	case job.Preview != nil:
-		im.printf("dry run: %d valid, %d failed; nothing was stored", job.Preview.Valid, job.File.Failed)
-	default:
+		im.printf("dry run: %d valid, %d failed; nothing was stored, and schemas, keys, hooks and later changes were not checked", job.Preview.Valid, job.File.Failed)
+	case !job.DryRun:
 		im.printf("%d created, %d updated, %d failed", job.File.Created, job.File.Updated, job.File.Failed)
 	}
 	if job.State == "FAILED" {
@@ -296,8 +304,8 @@ type importPreview struct {
 		IsSkipped bool   `json:"skipped"`
 	} `json:"columns"`
 	Rows []struct {
-		Line   uint64          `json:"line"`
-		Entity json.RawMessage `json:"entity"`
+		Line   uint64         `json:"line"`
+		Entity jsontext.Value `json:"entity"`
 	} `json:"rows"`
 	Valid uint64 `json:"validRowCount"`
 }
@@ -317,6 +325,9 @@ func (p *importPreview) print(out io.Writer) error {
 		fmt.Fprintln(w, "\nLINE\tENTITY")
 	}
 	for _, row := range p.Rows {
+		if err := row.Entity.Format(jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true)); err != nil { // This removes unnecessary escapes.
+			return fmt.Errorf("format line %d: %w", row.Line, err)
+		}
 		fmt.Fprintf(w, "%d\t%s\n", row.Line, client.EscapeLine(string(row.Entity)))
 	}
 	return w.Flush()

@@ -29,6 +29,7 @@ type Column struct {
 	excludedOrders evidence // orders of day, month and year that do not apply
 	zone           *time.Location
 	isDateOnly     bool // whether the schema allows no time
+	isSheet        bool // whether the file has a type for each cell
 	rejectsMarks   bool // whether a mark such as n/a fails its row, instead of removing a stored value
 }
 
@@ -46,7 +47,7 @@ const (
 	warnComma     = `columns were read with a decimal comma, so 1.234 is 1234 (otherwise specify "decimal")`
 	warnRounded   = "columns contain numbers such as 1.23457E+12, which a spreadsheet may have rounded"
 	warnStrings   = "columns were read as strings because the stored entities have strings (otherwise declare a type, as in price:number)"
-	warnText      = "columns were read as strings because many of their cells are text or codes (otherwise declare a type, as in price:number)"
+	warnText      = "columns were read as strings because many of their cells are text or codes"
 	warnMissing   = "marks such as n/a, NULL and #DIV/0! were read as empty cells in columns"
 	warnCurrency  = "the currency was removed from the numbers of columns"
 	warnPercent   = "percentages were read as fractions, so 5% is 0.05, in columns"
@@ -106,8 +107,11 @@ func (r *Reader) openTable() error {
 		const format = "skipped lines that repeat the header, are horizontal lines or count the rows: %d, starting with line %d"
 		r.warnings[fmt.Sprintf(format, s.Decorations, s.FirstDecoration)] = nil
 	}
-	if s.HasMore {
-		r.warnings[fmt.Sprintf("the lines after line %d were skipped", r.cfg.Dialect.LastLine)] = nil
+	if s.Omitted > 0 {
+		r.warnings[fmt.Sprintf("skipped rows after line %d: %d", r.cfg.Dialect.LastLine, s.Omitted)] = nil
+	}
+	if s.Rows == 0 {
+		r.warnings["the file has a header, but no rows"] = nil
 	}
 	return nil
 }

@@ -40,6 +40,7 @@ const (
 var (
 	numericDate = regexp.MustCompile(`^(\d{1,4})([-/.年]) ?(\d\d?)([-/.月]) ?(\d{1,4})[.日]?` + clockPattern)
 	dayFirst    = regexp.MustCompile(`^` + weekday + `(\d\d?)` + ordinal + `[ -](?:de )?` + monthName + `,?[ -](?:de )?(\d{4}|\d\d)` + clockPattern)
+	timeRange   = regexp.MustCompile(` \d\d?:\d\d ?-\d\d:?\d*$`) // not a time with an offset
 	monthFirst  = regexp.MustCompile(`^` + weekday + monthName + `[ -](\d\d?)` + ordinal + `,?[ -](\d{4}|\d\d)` + clockPattern)
 )
 
@@ -91,7 +92,7 @@ func parseDate(cell string) (d date, ok bool) {
 		d.setDay(m[3], monthNumber(m[1]), m[2])
 		clock = m[4:]
 	}
-	return d, d.days != date{}.days && d.setClock(clock)
+	return d, d.days != date{}.days && d.setClock(clock) && !timeRange.MatchString(cell)
 }
 
 // mayBeDate quickly rejects most text. Every date ends like a year, a time or an offset.
@@ -180,6 +181,9 @@ func (d *date) setClock(m []string) bool {
 		d.offset = "Z"
 	default:
 		d.offset = offset[:3] + ":" + (offset[3:] + "00")[:2]
+		if d.offset[1:] > "14:00" || d.offset[4] > '5' {
+			return false
+		}
 	}
 	return hour < 24 && minute < 60 && second < 60
 }
@@ -262,10 +266,15 @@ func (c *Column) formatDate(cell string) (string, error) {
 		return text, nil
 	case d.offset == "" && c.zone != nil:
 		return inUTC(text+"T"+d.clock, c.zone)
-	case d.isISO && c.Type == Date:
+	case d.isISO && (c.Type == Date || isRFC3339(cell)):
 		return cell, nil
 	}
 	return text + "T" + d.clock + d.offset, nil
+}
+
+func isRFC3339(text string) bool {
+	_, err := time.Parse(time.RFC3339, text)
+	return err == nil
 }
 
 // inUTC converts a valid local time in ISO 8601.
@@ -283,7 +292,7 @@ func inUTC(local string, zone *time.Location) (string, error) {
 		}
 	}
 	if len(instants) != 1 {
-		return "", fmt.Errorf("is skipped or repeated when the clocks change in %s; add an offset, such as +01:00", zone)
+		return "", fmt.Errorf("is skipped or repeated when the clocks change in %s; write it as text with an offset, such as +01:00", zone)
 	}
 	return instants[0].Format("2006-01-02T15:04:05.000Z"), nil
 }

@@ -33,8 +33,9 @@ const (
 	sawNotYMD
 	sawUnordered // a date whose value depends on that order
 
-	sawValue    = sawString | sawBoolean | sawStructured | sawNumber | sawDate
-	sawAnyOrder = sawNotDMY | sawNotMDY | sawNotYMD
+	sawValue     = sawString | sawBoolean | sawStructured | sawNumber | sawDate
+	sawAnyOrder  = sawNotDMY | sawNotMDY | sawNotYMD
+	sawAboutDate = sawAnyOrder | sawUnordered | sawShortYear | sawLocalDate | sawLocalTime
 )
 
 // observe returns the evidence that a cell of the reader's file provides.
@@ -49,7 +50,11 @@ func (r *Reader) observe(cell string) evidence {
 	case isString:
 		return sawString
 	}
-	return observe(trimmed, r.cfg.Dialect.Decimal)
+	e := observe(trimmed, r.cfg.Dialect.Decimal)
+	if e&sawDate != 0 && trimmed != text {
+		e |= sawRewritten
+	}
+	return e
 }
 
 // observeSheetCell returns the evidence of a cell of a workbook, whose type is certain.
@@ -57,19 +62,11 @@ func observeSheetCell(text string, isString bool) evidence {
 	e := observe(text, ".")
 	switch {
 	case isString && e != sawMissing:
-		return sawString | e&sawCode
+		return sawString | e&(sawCode|sawAboutDate) // The column may be declared as a date.
 	case e&sawCode != 0:
 		return sawNumber
 	}
 	return e
-}
-
-// decimal returns the decimal mark of the file, or "" if it is unknown.
-func (r *Reader) decimal() string {
-	if r.cfg.Format == XLSX {
-		return "."
-	}
-	return r.cfg.Dialect.Decimal
 }
 
 // observe returns the evidence that unescaped text provides. The decimal mark is "" if it is unknown.
@@ -130,6 +127,9 @@ func observeNumber(text, decimal string) evidence {
 		e |= sawPercent
 	default:
 		e |= sawCurrency
+		if e&sawAmbiguousComma != 0 && isDigits(text[:1]) { // Most who write the currency last use a comma.
+			e |= sawAmbiguousPoint
+		}
 	}
 	return e | evidence(n.unit)<<unitShift
 }
@@ -176,9 +176,6 @@ func decimalMark(column, file evidence, separator byte) (mark string, ok bool) {
 	// An amount of money rarely has three decimals.
 	if column&sawCurrency != 0 && separator == ',' && ambiguous == sawAmbiguousComma {
 		return ".", true
-	}
-	if column&sawCurrency != 0 && separator == ';' && ambiguous == sawAmbiguousPoint {
-		return ",", true
 	}
 	// The other columns decide, unless they contradict the separator. Without them, only a mark
 	// that is the usual decimal mark for the separator is unambiguous.

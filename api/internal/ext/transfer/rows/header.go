@@ -40,6 +40,7 @@ type sampleRow struct {
 	width, filled  int    // number of cells, and of nonempty cells
 	value          string // first cell that is a number or a date
 	isRule         bool
+	startsBlank    bool
 }
 
 // findHeader sets r.header for a reader that is at the start of the file.
@@ -135,7 +136,7 @@ func (r *Reader) sampleRows() (sample []sampleRow, err error) {
 }
 
 func (r *Reader) describeRow(at Position) sampleRow {
-	row := sampleRow{at: at, line: r.line, lastLine: r.lastLine, width: r.width, isRule: r.isRule()}
+	row := sampleRow{at: at, line: r.line, lastLine: r.lastLine, width: r.width, isRule: r.isRule(), startsBlank: r.cells[0] == ""}
 	for _, cell := range r.cells {
 		if strings.TrimSpace(cell) != "" {
 			row.filled++
@@ -148,7 +149,7 @@ func (r *Reader) describeRow(at Position) sampleRow {
 }
 
 // chooseHeader returns the index of the header, or of the first row if there is no header. A title
-// is a row with at most half as many cells as the typical row.
+// is a row that is narrower than most rows, or has at most half as many nonempty cells.
 func (r *Reader) chooseHeader(sample []sampleRow) (int, error) {
 	if named := r.cfg.Dialect.HeaderLine; named != nil {
 		if *named != 0 && sample[0].line != *named {
@@ -156,13 +157,19 @@ func (r *Reader) chooseHeader(sample []sampleRow) (int, error) {
 		}
 		return 0, nil
 	}
-	var counts []int
+	var counts, widths []int
 	for _, row := range sample {
 		counts = append(counts, row.filled)
+		widths = append(widths, row.width)
 	}
 	slices.Sort(counts)
-	typical := counts[len(counts)*3/4]
-	i := slices.IndexFunc(sample, func(row sampleRow) bool { return 2*row.filled > typical })
+	slices.Sort(widths)
+	typical, width := counts[len(counts)*3/4], widths[(len(widths)-1)/2]
+	i := slices.IndexFunc(sample, func(row sampleRow) bool {
+		isIndexed := row.startsBlank && row.filled == row.width-1 && row.width >= typical // as pandas writes it
+		return row.width >= width && (2*row.filled > typical || isIndexed)
+	})
+	i = max(i, 0)
 	first, header := sample[0], sample[i]
 	if i == 0 && first.value == "" {
 		return 0, nil
@@ -172,7 +179,8 @@ func (r *Reader) chooseHeader(sample []sampleRow) (int, error) {
 		return 0, Ask("headerLine", lines, "line %d may be a row instead of the header, because it contains %.40q; set OPTION to the line of the header, or to 0 if there is none", first.line, first.value)
 	}
 	hasValues := slices.ContainsFunc(sample[i+1:], func(row sampleRow) bool { return row.value != "" })
-	isSetOff := header.line > sample[i-1].lastLine+1 || (first.filled == 1 && (first.width >= header.width || header.filled > 2))
+	isPadded := first.filled == 1 && first.width >= header.width && header.filled > 2
+	isSetOff := isPadded || header.line > sample[i-1].lastLine+1
 	if header.value == "" && i < maxTitleRows && (hasValues || isSetOff) {
 		return i, nil
 	}
@@ -197,14 +205,14 @@ func (r *Reader) readHeader() ([]string, error) {
 var (
 	ruleCell = regexp.MustCompile(`^[ :+=|-]*(---|===)[ :+=|-]*$`)
 	rowCount = regexp.MustCompile(`^\(\d+ (rows?|row\(s\)|Zeilen?|lignes?|filas?|行)( affected)?\)$`)
-	total    = regexp.MustCompile(`^(?i)'?\s*((grand |sub)?totale?s?|sum(me|a)?|somme|gesamt(summe|ergebnis)?|totaal|合計|総計|合计|总计|итого)\s*:?\s*$`)
+	total    = regexp.MustCompile(`^(?i)'?\s*((grand |sub)?totale?s?|(zwischen)?sum(me|a)?|netto|brutto|somme|gesamt(summe|ergebnis)?|totaal|合計|総計|合计|总计|итого)\s*:?\s*$`)
 )
 
 // isRule reports whether the current row is a horizontal line.
 func (r *Reader) isRule() bool {
 	isText := func(cell string) bool { return cell != "" && !ruleCell.MatchString(cell) }
-	first := r.cells[0]
-	return (first == "" || strings.IndexByte(" :+=-", first[0]) >= 0) && !slices.ContainsFunc(r.cells, isText)
+	first := cmp.Or(r.cells...)
+	return first != "" && strings.IndexByte(" :+=-", first[0]) >= 0 && !slices.ContainsFunc(r.cells, isText)
 }
 
 // isDecoration reports whether the current row, which is not empty, repeats the header, is a
@@ -227,4 +235,9 @@ func (r *Reader) isTotal() bool {
 	const maxLabel = 20
 	label := cmp.Or(r.cells...)
 	return len(label) <= maxLabel && total.MatchString(label)
+}
+
+// hasOnlyNumbers reports whether every nonempty cell of the current row is a number.
+func (r *Reader) hasOnlyNumbers() bool {
+	return !slices.ContainsFunc(r.cells, func(cell string) bool { return r.observe(cell)&sawValue&^sawNumber != 0 })
 }

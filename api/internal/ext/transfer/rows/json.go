@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -42,6 +43,7 @@ func (r *Reader) openJSON() error {
 		r.discard(bytes.IndexByte(sample, '[') + 1)
 	default:
 		r.next = r.jsonLine
+		r.isLines = true
 		// Some lines of an indented document are valid objects, but they are not its records.
 		first, _, complete := bytes.Cut(bytes.TrimLeft(sample, blank), []byte{'\n'})
 		first = bytes.TrimRight(first, blank)
@@ -96,6 +98,8 @@ func (r *Reader) element() (Row, error) {
 			return Row{}, err
 		case r.closed && strings.IndexByte(blank, c) < 0:
 			return Row{}, fault.New(fault.IllegalArgument, "unexpected data after the end of the array (%d elements)", r.lines)
+		case quoted && (c == '\n' || c == '\r'):
+			return Row{}, errUnclosedString(r.lines + 1)
 		case quoted:
 			quoted = escaped || c != '"'
 			escaped = !escaped && c == '\\'
@@ -111,10 +115,35 @@ func (r *Reader) element() (Row, error) {
 				continue
 			}
 			r.lines++
+			if adjacentRecords.Match(r.text) && !json.Valid(r.text) && r.closer == ']' {
+				return Row{}, errUnclosedString(r.lines)
+			}
 			return Row{Line: r.lines, JSON: r.text}, nil
 		}
 		r.keep(c)
 	}
+}
+
+// adjacentRecords matches the boundary between two elements that a stray quotation mark has joined.
+var adjacentRecords = regexp.MustCompile(`\}\s*,\s*\{`)
+
+func errUnclosedString(element uint64) error {
+	return fault.New(fault.IllegalArgument, `cannot find the end of record %d, which is not valid JSON; within a string, write a quotation mark as \" and a line break as \n`, element)
+}
+
+// Check reads about the next maxBytes bytes of a JSON file, only to find the errors that would end an
+// import. It reports whether it has reached the end of the file.
+func (r *Reader) Check(maxBytes int64) (isDone bool, err error) {
+	if r.isLines && len(r.cfg.Mapping.Columns) == 0 { // Each line stands alone.
+		return true, nil
+	}
+	for start := r.offset; err == nil && r.offset-start < maxBytes; {
+		_, err = r.Next()
+	}
+	if errors.Is(err, io.EOF) {
+		return true, nil
+	}
+	return false, err
 }
 
 // member reads one member of a JSON object. The row is the member's value, with the member's name

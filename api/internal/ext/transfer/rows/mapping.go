@@ -7,6 +7,7 @@ import (
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/raftfsm/command"
 )
 
 // Mapping holds the user's changes to the columns of a file, or to the top-level properties of its
@@ -34,8 +35,20 @@ func (m *Mapping) Validate(format Format) error {
 		if strings.TrimSpace(*header) == "" {
 			return fault.New(fault.IllegalArgument, "new name of column %.100q must not be empty; to skip the column, use null (--skip)", column)
 		}
-		if _, typ := cutType(*header); typ != 0 && format == JSON {
-			return fault.New(fault.IllegalArgument, "column %.100q must not have a type, because JSON values keep theirs", column)
+		_, typ := cutType(*header)
+		switch {
+		case format == JSON && (typ != 0 || command.IsColumnPath(*header)):
+			return fault.New(fault.IllegalArgument, "new name of %.100q must not be a path or have a type, because the file is JSON", column)
+		case typ == 0 && strings.Contains(*header, ":"):
+			return fault.New(fault.IllegalArgument, "type of column %.100q must be string, number, boolean, date, date-time, json or mixed (got %.60q)", column, *header)
+		}
+	}
+	for constant := range m.eachConstant {
+		if string(constant.Value) == `""` {
+			return fault.New(fault.IllegalArgument, "constant %.100q must have a value", constant.Name())
+		}
+		if format == JSON && command.IsColumnPath(constant.Name()) {
+			return fault.New(fault.IllegalArgument, "constant %.100q must not be a path, because the file is JSON; use an object as its value", constant.Name())
 		}
 	}
 	return nil

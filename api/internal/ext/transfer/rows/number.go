@@ -148,6 +148,8 @@ func parseAmount(cell string, mark byte) number {
 	if unit != 0 && !strings.ContainsAny(cell, "eE") {
 		n.isCode = false
 	}
+	isBare := unit == 0 && isDigits(cell) // "(1)" and "2-" are as likely to be a footnote or a grade.
+	n.isCode = n.isCode || isBare
 	if unit == percent {
 		n.json = hundredth(n.json)
 	}

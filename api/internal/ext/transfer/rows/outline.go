@@ -189,10 +189,11 @@ func (o *Outline) addArray() {
 // warning, and conflicting evidence is an IllegalArgument error.
 func (o *Outline) locate() (offset int64, warning string, err error) {
 	const remedy = `set OPTION to the path of the array to import, to "*" or a path such as "posts.*" to import each member of an object, or to "." to import the object as one entity`
-	choices := []string{TopLevel, allMembers}
+	var choices []string
 	for _, a := range o.Arrays {
 		choices = append(choices, a.Path)
 	}
+	choices = append(choices, allMembers, TopLevel)
 	path := o.Records
 	mayWrapRecords := o.HasArrays || (o.Objects > 0 && !o.HasName && !o.HasUUID) || (o.Objects > 0 && o.Objects == o.Members)
 	switch {

@@ -55,6 +55,7 @@ type Reader struct {
 	questions []*Question
 
 	isDocument bool // whether the file is one JSON object that is not read as JSON Lines
+	isLines    bool
 	closer     byte // bracket or brace that ends the list of records
 
 	table

@@ -143,7 +143,10 @@ type Doubt struct {
 // type is only a sample, so it is not as lenient as a declared one, and yields to an apostrophe.
 func (c *Column) updateValue(cell string, escaped bool) ([]byte, *Doubt, *fault.Error) {
 	seen := sawString
-	if !escaped {
+	switch {
+	case c.isSheet:
+		seen = observeSheetCell(strings.TrimSpace(cell), escaped)
+	case !escaped:
 		seen = observe(cell, c.decimal)
 	}
 	own := *c // reads the cell without regard to the stored type
@@ -171,7 +174,7 @@ func (c *Column) updateValue(cell string, escaped bool) ([]byte, *Doubt, *fault.
 	switch {
 	case seen&sawRounded != 0 && !slices.Contains(systemColumns[:], casefold.String(c.Name)):
 		doubt.Error = fmt.Sprintf("column %.100q: a spreadsheet may have rounded %.40q; write all of its digits, or omit the column", c.Name, cell)
-	case c.Stored == 0, escaped, TypeOf(ownValue) == c.Stored:
+	case c.Stored == 0, escaped && !c.isSheet, TypeOf(ownValue) == c.Stored:
 		doubt = nil
 	case c.Stored != String:
 		doubt.Error = fmt.Sprintf("column %.100q: %.40q is not a plain %s value like the stored ones; correct it, or declare a type in the header, as in zip:string or price:number", c.Name, cell, typeNames[c.Stored])
@@ -208,7 +211,11 @@ func (c *Column) appendValue(dst []byte, text string, isString bool) ([]byte, *f
 		value = parseBoolean(trimmed)
 	}
 	if value == "" && c.Type&Number != 0 {
-		point, comma := readings(trimmed, c.decimal)
+		decimal := c.decimal
+		if c.isSheet && !isString {
+			decimal = "."
+		}
+		point, comma := readings(trimmed, decimal)
 		if c.Type&String != 0 && !looksNumeric(trimmed) { // An export would not have escaped it.
 			point, comma = number{}, number{}
 		}
@@ -222,6 +229,9 @@ func (c *Column) appendValue(dst []byte, text string, isString bool) ([]byte, *f
 		return append(dst, value...), nil
 	case c.Type&String != 0:
 		return appendText(dst, text)
+	}
+	if c.Type == Boolean {
+		return nil, fault.New(fault.PropertyTypeConversion, "column %.100q: %.40q must be true, false, yes, no, 1 or 0", c.Name, trimmed)
 	}
 	var names []string
 	for _, t := range []Type{Number, Boolean, Structured} {

@@ -24,10 +24,11 @@ type table struct {
 
 	// spanned describes the physical lines of the current row, if a quoted cell has a line break.
 	spanned struct {
-		second   Position // start of the second line
-		lines    int      // number of complete lines that are not empty
-		likeRows int      // number of those that have as many separators as the header
-		wide     int      // number of those, except the first, that have at least as many
+		second    Position // start of the second line
+		lines     int      // number of complete lines that are not empty
+		likeRows  int      // number of those that have as many separators as the header
+		wide      int      // number of those, except the first, that have at least as many
+		separated int      // number of those that have any separator
 		// separators is the number of separators in the current line, quoted or not.
 		separators int
 	}
@@ -173,6 +174,9 @@ func (r *Reader) endPhysicalLine(isEmpty bool) {
 	if !isEmpty && r.spanned.lines > 1 && r.spanned.separators >= r.header.Width-1 {
 		r.spanned.wide++
 	}
+	if r.spanned.separators > 0 {
+		r.spanned.separated++
+	}
 	r.spanned.separators = 0
 }
 
@@ -183,6 +187,11 @@ func (r *Reader) spansRows() bool {
 		return r.spanned.wide > 0 && 2*r.spanned.wide >= r.spanned.lines-1
 	}
 	return r.spanned.likeRows > 1 && 4*r.spanned.likeRows >= 3*r.spanned.lines
+}
+
+// maySpanRows is like spansRows for rows of different widths, and so also holds for some prose.
+func (r *Reader) maySpanRows() bool {
+	return r.spanned.lines > 2 && (r.header.Width == 1 || 4*r.spanned.separated >= 3*r.spanned.lines)
 }
 
 // lineRange names the lines of the current row.

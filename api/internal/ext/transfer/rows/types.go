@@ -2,6 +2,7 @@ package rows
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 )
@@ -77,9 +78,20 @@ func (r *Reader) chooseType(i int, declared *Column) error {
 		c.Type = cmp.Or(c.Type&allowed, allowed)
 		return nil
 	}
+	if t.seen&sawLocalTime != 0 && r.cfg.Dialect.TimeZone != "" {
+		t = &tally{seen: t.seen | sawRewritten, kinds: t.kinds}
+	}
 	inferred := t.infer()
-	if stored&Date != 0 && (stored != Date || inferred.typ != Date) {
-		stored = stored&^Date | String
+	const times = Date | Instant
+	hasDates := t.seen&(sawDate|sawLocalDate|sawLocalTime) != 0
+	if stored != 0 && stored&^times == 0 && hasDates && allowed&String != 0 {
+		if stored == times {
+			stored = Date
+		}
+		return r.adoptStoredType(i, stored, inferred)
+	}
+	if stored&times != 0 {
+		stored = stored&^times | String
 	}
 	if isOneType(stored) && stored&allowed != 0 {
 		return r.adoptStoredType(i, stored, inferred)
@@ -107,10 +119,10 @@ func (r *Reader) adoptStoredType(i int, stored Type, inferred inference) error {
 		r.warn(warnStrings, c.Name)
 	}
 	if r.cfg.Updates { // Each row that contradicts the type fails by itself.
-		c.Stored = stored
+		c.Stored = stored & Mixed
 		return nil
 	}
-	expected := map[Type]evidence{Number: sawNumber, Structured: sawStructured}[stored]
+	expected := map[Type]evidence{Number: sawNumber, Structured: sawStructured, Date: sawDate, Instant: sawDate}[stored]
 	odd := t.find(func(kind evidence) bool { return expected != 0 && kind&expected == 0 })
 	if odd == nil && stored == Number {
 		odd = t.oddUnit()
@@ -127,12 +139,18 @@ func (r *Reader) askForType(i int, odd *kindCount, subject string) error {
 	cell, line, err := r.example(i, odd)
 	choices := []string{c.Name + ":" + c.Type.String(), c.Name + ":" + String.String()}
 	typed, text := c.Header+":"+c.Type.String(), c.Header+":"+String.String()
-	q := Ask("columns", choices, "column %.60q: %s of the type %s, but line %d has %.40q; correct it, "+
-		"or use OPTION or the header to declare %.70q, which skips such rows, or %.70q", c.Header, subject, c.Type, line, cell, typed, text)
-	if odd.kind&sawNumber != 0 && c.Type == Number {
-		q = Ask("columns", choices, "column %.60q: %.40q in line %d has another unit than the numbers before it; correct it, "+
-			"or use OPTION or the header to declare %.70q, which removes the units, or %.70q", c.Header, cell, line, typed, text)
+	problem := fmt.Sprintf("%s of the type %s, but line %d has %.40q", subject, c.Type, line, cell)
+	effect := "skips such rows"
+	switch {
+	case c.Type != Number:
+	case odd.kind&sawNumber != 0:
+		problem = fmt.Sprintf("%.40q in line %d has another unit than the numbers before it", cell, line)
+		effect = "removes the units"
+	case odd.kind&sawCode != 0:
+		effect = "converts such cells and so drops leading zeros"
 	}
+	q := Ask("columns", choices, "column %.60q: %s; correct it, or use OPTION or the header to declare %.70q, which %s, or %.70q",
+		c.Header, problem, typed, effect, text)
 	q.Column = c.Header
 	r.ask(q)
 	return err
@@ -162,8 +180,9 @@ func (r *Reader) example(i int, k *kindCount) (cell string, line uint64, err err
 // configureNumbers sets the decimal mark of column i. file is the evidence of all numeric columns.
 func (r *Reader) configureNumbers(i int, file evidence) error {
 	c, t := &r.columns[i], &r.cfg.Survey.Columns[i]
-	c.decimal = r.decimal()
-	if c.decimal != "" {
+	c.decimal = r.cfg.Dialect.Decimal
+	c.isSheet = r.cfg.Format == XLSX
+	if c.decimal != "" || c.isSheet {
 		return nil
 	}
 	mark, isClear := decimalMark(t.seen, file, r.header.Separator)
@@ -204,7 +223,7 @@ func (r *Reader) configureDates(i int) error {
 	if len(orders) == 0 {
 		orders = dateOrders[:]
 	}
-	cell, line, err := r.example(i, t.find(func(kind evidence) bool { return kind == sawDate }))
+	cell, line, err := r.example(i, cmp.Or(t.find(func(kind evidence) bool { return kind == sawDate }), &t.kinds[0]))
 	r.ask(Ask("dateOrder", orders, "column %.60q: the order of day, month and year in dates such as %.40q in line %d is ambiguous; "+
 		"set OPTION to %s, or declare the column as %.70q", c.Header, cell, line, strings.Join(orders, " or "), c.Header+":string"))
 	return err
@@ -233,15 +252,15 @@ func (r *Reader) warnAboutCells(c *Column, seen evidence) {
 	}
 }
 
-// StoredType returns the contribution of a JSON value to [Column.Stored]: its type, or Date for a
-// string that an import of a date would produce.
+// StoredType returns the contribution of a JSON value to [Column.Stored]: its type, or Date or
+// Instant for a string that an import of a date would produce.
 func StoredType(value []byte) Type {
 	t := TypeOf(value)
 	if t != String {
 		return t
 	}
 	if d, ok := parseDate(string(value[1 : len(value)-1])); ok && d.isISO {
-		return Date
+		return map[bool]Type{true: Date, false: Instant}[d.offset == ""]
 	}
 	return String
 }

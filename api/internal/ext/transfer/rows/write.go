@@ -176,9 +176,7 @@ func (w *Writer) AppendHead(dst []byte) []byte {
 	switch {
 	case w.format == JSON:
 		return dst
-	case w.format == XLSX:
-		w.workbook = xlsx.NewWriter(w.typ)
-	case w.layout.Unicode:
+	case w.format == CSV && w.layout.Unicode:
 		dst = append(dst, bom...)
 	}
 	w.cells = w.cells[:0]
@@ -187,8 +185,13 @@ func (w *Writer) AppendHead(dst []byte) []byte {
 			w.cells = append(w.cells, xlsx.Cell{Text: name})
 		}
 	}
+	isText := make([]bool, len(w.cells))
 	for i := range w.layout.Columns {
 		w.cells = append(w.cells, xlsx.Cell{Text: w.headerCell(i)})
+		isText = append(isText, w.layout.Types[i] == String)
+	}
+	if w.format == XLSX {
+		w.workbook = xlsx.NewWriter(w.typ, isText)
 	}
 	return w.appendCells(dst)
 }

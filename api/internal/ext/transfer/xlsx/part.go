@@ -26,9 +26,10 @@ func errCorrupt(cause error) error {
 // part reads the XML of one file within a workbook. Its memory does not depend on the size or the
 // depth of the document.
 type part struct {
-	decoder *xml.Decoder
-	input   io.LimitedReader
-	depth   int
+	decoder      *xml.Decoder
+	input        io.LimitedReader
+	depth        int
+	isUncomputed bool // whether the last call of text has found a formula without a result
 }
 
 func newPart(content io.Reader) *part {
@@ -80,7 +81,7 @@ func (p *part) each(visit func(start xml.StartElement) error) error {
 // it. It omits phonetic hints, which Japanese workbooks add to their strings.
 func (p *part) text() (string, error) {
 	var text strings.Builder
-	isValue, isHint := false, false
+	isValue, isHint, hasFormula := false, false, false
 	for depth := p.depth; p.depth >= depth; {
 		token, err := p.token()
 		if err != nil {
@@ -88,6 +89,7 @@ func (p *part) text() (string, error) {
 		}
 		switch token := token.(type) {
 		case xml.StartElement:
+			hasFormula = hasFormula || token.Name.Local == "f"
 			isHint = isHint || token.Name.Local == "rPh"
 			isValue = !isHint && (token.Name.Local == "t" || token.Name.Local == "v")
 		case xml.EndElement:
@@ -102,6 +104,7 @@ func (p *part) text() (string, error) {
 			return "", errCorrupt(fmt.Errorf("a cell exceeds %d bytes", maxToken))
 		}
 	}
+	p.isUncomputed = hasFormula && text.Len() == 0
 	return unescape(text.String()), nil
 }
 

@@ -12,8 +12,12 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 )
 
-// maxRowBytes limits the text of one row, in which shared strings can be repeated.
-const maxRowBytes = 4 << 20
+const (
+	// maxRowBytes limits the text of one row, in which shared strings can be repeated.
+	maxRowBytes = 4 << 20
+	// maxFilledColumns limits the empty cells that a small row can imply.
+	maxFilledColumns = 1004
+)
 
 // Rows reads the rows of a sheet.
 type Rows struct {
@@ -80,6 +84,12 @@ func (r *Rows) readCells() error {
 		text, err := r.part.text()
 		if err != nil {
 			return err
+		}
+		if r.part.isUncomputed && attribute(start, "t") != "str" {
+			return fault.New(fault.IllegalArgument, "formula in cell %s%d has no saved result; open the workbook in a spreadsheet, and save it", columnName(column), r.number)
+		}
+		if text != "" && column >= maxFilledColumns {
+			return fault.New(fault.IllegalArgument, "cell %s%d must be empty, because a sheet can have at most %d columns", columnName(column), r.number, maxFilledColumns)
 		}
 		cell, err := r.workbook.cellOf(start, text)
 		if err != nil {

@@ -14,7 +14,7 @@ import (
 // style is the meaning that a number format gives to a number.
 type style struct {
 	hasDate, hasTime bool
-	width            int // number of digits, if the format pads an integer with zeros
+	code             string // format, if it pads an integer with zeros, as 00000-0000 does
 }
 
 // builtInStyle returns the style of a format that a workbook need not define (ECMA-376, 18.8.30).
@@ -34,16 +34,34 @@ func builtInStyle(id int) style {
 var (
 	// literals matches the parts of a number format that are not placeholders, except for [h].
 	literals = regexp.MustCompile(`"[^"]*"|[\\_*].|\[[^]hms][^]]*\]|\[magenta\]|general|standard|boolean|am/pm`)
-	padding  = regexp.MustCompile(`^0{2,20}$`)
+	padding  = regexp.MustCompile(`^0[0 -]{0,20}0$`)
 )
 
 func parseStyle(format string) style {
-	if padding.MatchString(format) {
-		return style{width: len(format)}
+	code, _, _ := strings.Cut(strings.NewReplacer(`\`, "", `"`, "").Replace(format), ";")
+	if padding.MatchString(code) {
+		return style{code: strings.Clone(code)}
 	}
 	format, _, _ = strings.Cut(literals.ReplaceAllString(strings.ToLower(format), ""), ";")
 	hasTime := strings.ContainsAny(format, "hs")
-	return style{hasDate: strings.ContainsAny(format, "dy") || (!hasTime && strings.Contains(format, "m")), hasTime: hasTime}
+	hasMonth := !hasTime && strings.Contains(format, "m") && !strings.ContainsAny(format, "0#?")
+	return style{hasDate: strings.ContainsAny(format, "dy") || hasMonth, hasTime: hasTime}
+}
+
+// formatCode fills the zeros of a format with digits from the right. It returns "" if the number is
+// not an integer that fits.
+func formatCode(format, number string) string {
+	if len(number) > strings.Count(format, "0") || strings.Trim(number, "0123456789") != "" {
+		return ""
+	}
+	code := []byte(format)
+	for i, next := len(code)-1, len(number)-1; next >= 0; i-- {
+		if code[i] == '0' {
+			code[i] = number[next]
+			next--
+		}
+	}
+	return string(code)
 }
 
 func (w *Workbook) readStyles() error {
@@ -79,9 +97,9 @@ func (w *Workbook) readStyles() error {
 // numberCell interprets the valid JSON text of a number, whose value is n.
 func (w *Workbook) numberCell(text string, n float64, s style) Cell {
 	const lastDay = 2958465 // in the year 9999
-	switch {
-	case s.width > len(text) && strings.Trim(text, "0123456789") == "":
-		return Cell{String, strings.Repeat("0", s.width-len(text)) + text}
+	switch code := formatCode(s.code, text); {
+	case code != "":
+		return Cell{String, code}
 	case (!s.hasDate && !s.hasTime) || math.Abs(n) > lastDay-1462:
 		return Cell{Number, text}
 	case !s.hasDate && n >= 0:

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"compress/flate"
 	"encoding/xml"
+	"fmt"
 	"io"
 	"strconv"
 	"strings"
@@ -18,15 +19,25 @@ const (
 	partTypes     = "application/vnd.openxmlformats-officedocument.spreadsheetml."
 )
 
+// maxGeneralDigits is the length above which the default format shows an exponent.
+const maxGeneralDigits = 11
+
 // fixedParts holds the names and contents of the parts that precede the sheet.
 var fixedParts = [][2]string{
 	{"[Content_Types].xml", `<Types xmlns="` + schemas + `package/2006/content-types">` +
 		`<Default Extension="rels" ContentType="application/vnd.openxmlformats-package.relationships+xml"/>` +
 		`<Override PartName="/xl/workbook.xml" ContentType="` + partTypes + `sheet.main+xml"/>` +
-		`<Override PartName="/xl/worksheets/sheet1.xml" ContentType="` + partTypes + `worksheet+xml"/></Types>`},
+		`<Override PartName="/xl/worksheets/sheet1.xml" ContentType="` + partTypes + `worksheet+xml"/>` +
+		`<Override PartName="/xl/styles.xml" ContentType="` + partTypes + `styles+xml"/></Types>`},
 	{"_rels/.rels", relations + `<Relationship Id="rId1" Type="` + relationTypes + `/officeDocument" Target="xl/workbook.xml"/></Relationships>`},
 	{"xl/_rels/workbook.xml.rels", relations +
-		`<Relationship Id="rId1" Type="` + relationTypes + `/worksheet" Target="worksheets/sheet1.xml"/></Relationships>`},
+		`<Relationship Id="rId1" Type="` + relationTypes + `/worksheet" Target="worksheets/sheet1.xml"/>` +
+		`<Relationship Id="rId2" Type="` + relationTypes + `/styles" Target="styles.xml"/></Relationships>`},
+	// Style 1 keeps what a user types as text, and style 2 shows all digits of a long integer.
+	{"xl/styles.xml", `<styleSheet ` + mainNamespace + `><fonts count="1"><font><sz val="11"/><name val="Calibri"/></font></fonts>` +
+		`<fills count="2"><fill><patternFill patternType="none"/></fill><fill><patternFill patternType="gray125"/></fill></fills>` +
+		`<borders count="1"><border/></borders><cellStyleXfs count="1"><xf/></cellStyleXfs><cellXfs count="3"><xf numFmtId="0" xfId="0"/>` +
+		`<xf numFmtId="49" xfId="0" applyNumberFormat="1"/><xf numFmtId="1" xfId="0" applyNumberFormat="1"/></cellXfs></styleSheet>`},
 }
 
 // Writer produces a workbook with one sheet, in parts. It ignores the errors of its encoders,
@@ -39,8 +50,9 @@ type Writer struct {
 	rows    int
 }
 
-// NewWriter returns a writer whose sheet has the given name, as far as the format allows.
-func NewWriter(name string) *Writer {
+// NewWriter returns a writer whose sheet has the given name, as far as the format allows. isText
+// specifies for each column whether its empty cells are formatted as text.
+func NewWriter(name string, isText []bool) *Writer {
 	const maxName = 31
 	w := &Writer{}
 	w.archive = zip.NewWriter(&w.output)
@@ -54,7 +66,11 @@ func NewWriter(name string) *Writer {
 	_ = xml.EscapeText(&w.row, []byte(name))
 	w.startPart("xl/workbook.xml", `<workbook `+mainNamespace+` xmlns:r="`+relationTypes+`">`+
 		`<sheets><sheet name="`+w.row.String()+`" sheetId="1" r:id="rId1"/></sheets></workbook>`)
-	w.startPart("xl/worksheets/sheet1.xml", `<worksheet `+mainNamespace+`><sheetData>`)
+	w.startPart("xl/worksheets/sheet1.xml", `<worksheet `+mainNamespace+`><cols>`)
+	for i, is := range isText {
+		_, _ = fmt.Fprintf(w.sheet, `<col min="%d" max="%[1]d" width="18" customWidth="1" style="%d"/>`, i+1, map[bool]int{true: 1}[is])
+	}
+	_, _ = io.WriteString(w.sheet, `</cols><sheetData>`)
 	return w
 }
 
@@ -76,11 +92,14 @@ func (w *Writer) AppendRow(dst []byte, cells []Cell) []byte {
 		w.row.WriteString(`<c r="` + columnName(i) + number)
 		switch cell.Kind {
 		case Number:
+			if len(cell.Text) > maxGeneralDigits && !strings.ContainsAny(cell.Text, ".eE") {
+				w.row.WriteString(`" s="2`)
+			}
 			w.row.WriteString(`"><v>` + cell.Text + `</v></c>`)
 		case Boolean:
 			w.row.WriteString(`" t="b"><v>` + map[string]string{"true": "1", "false": "0"}[cell.Text] + `</v></c>`)
 		default:
-			w.row.WriteString(`" t="inlineStr"><is><t xml:space="preserve">`)
+			w.row.WriteString(`" s="1" t="inlineStr"><is><t xml:space="preserve">`)
 			_ = xml.EscapeText(&w.row, []byte(escape(cell.Text)))
 			w.row.WriteString(`</t></is></c>`)
 		}
