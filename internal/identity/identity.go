@@ -21,7 +21,8 @@ import (
 	"github.com/trellisdb/trellis/internal/casefold"
 )
 
-// maxName exceeds the length of every username and address, in bytes. Longer input is not converted.
+// maxName exceeds the length of every username and address, in bytes. Longer input is not
+// converted.
 const maxName = 2 << 10
 
 // domains converts domain names as a resolver does, so both forms reach the same mailbox.
@@ -45,8 +46,9 @@ func Canonical(name string) string {
 // treat the result as another mailbox.
 func HasInvisible(address string) bool { return removeInvisible(address) != address }
 
-// Spellings returns the forms in which an account may have a name, in order of precedence. The first
-// is the name itself, so that two accounts whose names have become equal both remain accessible.
+// Spellings returns the forms in which an account may have a name, in order of precedence. The
+// first is the name itself, so that two accounts whose names have become equal both remain
+// accessible.
 func Spellings(name string) []string {
 	if isPlain(name) {
 		return []string{name}
@@ -105,8 +107,8 @@ func isASCII(s string) bool {
 	return !strings.ContainsFunc(s, func(r rune) bool { return r >= utf8.RuneSelf })
 }
 
-// removeInvisible keeps a joiner where it is part of the spelling: in Persian, after an Indic virama
-// and in emoji.
+// removeInvisible keeps a joiner where it is part of the spelling: in Persian, after an Indic
+// virama and in emoji.
 func removeInvisible(name string) string {
 	const virama = 9 // canonical combining class
 	var previous rune

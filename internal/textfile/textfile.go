@@ -61,8 +61,8 @@ type Part struct {
 	IsLast bool
 }
 
-// Decode converts a part of the file, including any byte order mark, and returns the number of bytes
-// that it has consumed. It leaves an incomplete character for the next part. The error is an
+// Decode converts a part of the file, including any byte order mark, and returns the number of
+// bytes that it has consumed. It leaves an incomplete character for the next part. The error is an
 // [*InvalidError].
 func (d *Decoder) Decode(data []byte, at Part) (text []byte, consumed int, err error) {
 	var size int

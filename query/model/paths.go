@@ -300,7 +300,8 @@ func (p *Paths) Spelling(name string) (string, bool) {
 	return n.names[0], casefold.Equal(n.names[0], name)
 }
 
-// Respell returns the segments of a path with their declared spellings, as far as they are declared.
+// Respell returns the segments of a path with their declared spellings, as far as they are
+// declared.
 func (p *Paths) Respell(segments []string) []string {
 	segments = slices.Clone(segments)
 	n := &p.root

@@ -59,8 +59,9 @@ func checkCallerProperties(tx *Tx, collection string, rules *entity.RowRules, is
 }
 
 // switchAllowLists gives users and groups the default allow list of the access mode that the given
-// defaults switch to. A switch to "owner" skips a collection that has entities, because their values
-// would become trusted. A switch to "open" skips one that has its own list, or that rules read.
+// defaults switch to. A switch to "owner" skips a collection that has entities, because their
+// values would become trusted. A switch to "open" skips one that has its own list, or that rules
+// read.
 func switchAllowLists(tx *Tx, defaults *entity.CollectionDefaults) error {
 	if !tx.Has(protocol.WritableLists) {
 		return nil

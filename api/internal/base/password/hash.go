@@ -141,8 +141,8 @@ func decodeUsergridHash(hash []byte) []byte {
 	return hash
 }
 
-// Is reports whether any Unicode form of password matches hash. If hash is empty, it takes the usual
-// time and returns false. Is does not throttle, so use [Checker.Check] for input from
+// Is reports whether any Unicode form of password matches hash. If hash is empty, it takes the
+// usual time and returns false. Is does not throttle, so use [Checker.Check] for input from
 // unauthenticated clients.
 func (p *Checker) Is(ctx context.Context, hash []byte, password string) (bool, error) {
 	for _, form := range identity.Passwords(password) {

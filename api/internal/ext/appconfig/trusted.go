@@ -137,7 +137,8 @@ func (c *Collection) hasOnlyDefaults() bool {
 	return equal(c, &Collection{Model: schema.Model{Writable: &[]string{}}})
 }
 
-// formatAllowList omits the default list of a collection from the document, and shows a missing one.
+// formatAllowList omits the default list of a collection from the document, and shows a missing
+// one.
 func (st *state) formatAllowList(collection string) {
 	c := cmp.Or(st.Collections[collection], &Collection{})
 	switch {

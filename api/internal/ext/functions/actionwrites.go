@@ -70,7 +70,8 @@ func (p actionProposer) checkObjects(ctx context.Context, sender *actionInput, c
 	return nil
 }
 
-// writtenBy returns the new entities and the patches of an operation, without its nested operations.
+// writtenBy returns the new entities and the patches of an operation, without its nested
+// operations.
 func writtenBy(op command.Op) (collection string, objects [][]byte) {
 	switch op := op.(type) {
 	case command.CreateEntities:

@@ -70,8 +70,8 @@ func (r *run) undeclaredInput() (_ *spelling.Input, err error) {
 	return r.undeclared, err
 }
 
-// endpointInput returns a JSON object with the JSON body of a request, as text, and with the names in
-// its query and its form. The argument is a result of [requestFilter.describe].
+// endpointInput returns a JSON object with the JSON body of a request, as text, and with the names
+// in its query and its form. The argument is a result of [requestFilter.describe].
 func endpointInput(described []byte) ([]byte, error) {
 	var request struct {
 		URL     string
@@ -106,7 +106,8 @@ func endpointInput(described []byte) ([]byte, error) {
 // partNames matches the names of the parts of a multipart form.
 var partNames = regexp.MustCompile(`name="([^"\r\n]{1,512})"`)
 
-// checkNames rejects a write that a hook has accepted, if it stores an undeclared part of the input.
+// checkNames rejects a write that a hook has accepted, if it stores an undeclared part of the
+// input.
 func (h *hookRunner) checkNames(ctx context.Context, r *run, v *command.HookVersion, result *validation.HookResult) error {
 	isFromCode := h.isNested || ctx.Value(actionKey{}) != nil // The code's own input has been checked.
 	if len(v.Entity) == 0 || isFromCode {

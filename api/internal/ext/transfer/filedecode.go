@@ -230,8 +230,8 @@ func (f *storedFile) openWorkbook() (*xlsx.Workbook, error) {
 	return xlsx.Open(f, int64(f.Size)) // #nosec G115 -- at most maxFileBytes
 }
 
-// chooseSheet returns the sheet with the given name or, without a name, the only one that is visible
-// and not empty.
+// chooseSheet returns the sheet with the given name or, without a name, the only one that is
+// visible and not empty.
 func chooseSheet(workbook *xlsx.Workbook, name string) (sheet xlsx.Sheet, err error) {
 	var names, quoted []string
 	for _, candidate := range workbook.Sheets {

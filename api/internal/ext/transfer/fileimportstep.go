@@ -140,7 +140,8 @@ func (s *importStep) checkRecords() (isDone bool, err error) {
 	return s.IsChecked, nil
 }
 
-// prepare loads what the rows depend on. It returns false while the index of the key is being built.
+// prepare loads what the rows depend on. It returns false while the index of the key is being
+// built.
 func (s *importStep) prepare(ctx context.Context) (isReady bool, err error) {
 	f := s.file
 	renames, err := f.view.Renames(f.app)

@@ -17,9 +17,9 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// referenceRows lets the rows of one step of an import name the targets of their references. A value
-// that is not a UUID is the target's name, or the value of another unique key. An object, or a
-// column such as "supplier.code", gives the target's properties.
+// referenceRows lets the rows of one step of an import name the targets of their references. A
+// value that is not a UUID is the target's name, or the value of another unique key. An object, or
+// a column such as "supplier.code", gives the target's properties.
 type referenceRows struct {
 	step       *importStep
 	references []entity.Reference
@@ -142,7 +142,8 @@ func (rr *referenceRows) resolve(ctx context.Context, r *entity.Reference, value
 	return ids.Finish(), nil
 }
 
-// maxNamedTargets limits the elements of a list, and the properties of a target, that are looked up.
+// maxNamedTargets limits the elements of a list, and the properties of a target, that are looked
+// up.
 const maxNamedTargets = 100
 
 func (rr *referenceRows) resolveOne(ctx context.Context, r *entity.Reference, value, row []byte) ([]byte, error) {

@@ -14,8 +14,9 @@ import (
 )
 
 // reviewTrustedValues rejects the accounts and groups of b that have a property which users cannot
-// write here, although they may have chosen its value at the source. Rules and functions would trust
-// it. The import must be confirmed, unless the file has also brought the collection's settings.
+// write here, although they may have chosen its value at the source. Rules and functions would
+// trust it. The import must be confirmed, unless the file has also brought the collection's
+// settings.
 func (o *options) reviewTrustedValues(b *batch) error {
 	op, isEntities := b.op.(*command.ImportEntities)
 	if !isEntities || !entity.HasAllowList(op.Rules.Collection) {

@@ -31,10 +31,10 @@ type Property struct {
 	Types  Types // superset of the types that a valid value can have
 }
 
-// Property describes the property with the given case-insensitive name, which is a path if isPath is
-// true and the schema has no top-level property with that name. If the schema does not declare the
-// property, the name is returned unchanged. Property returns an Overloaded error if the context is
-// canceled.
+// Property describes the property with the given case-insensitive name, which is a path if isPath
+// is true and the schema has no top-level property with that name. If the schema does not declare
+// the property, the name is returned unchanged. Property returns an Overloaded error if the context
+// is canceled.
 func (s *Session) Property(schema, name string, isPath bool) (Property, error) {
 	p := Property{name, isPath, anyType}
 	c, err := s.load(schema)

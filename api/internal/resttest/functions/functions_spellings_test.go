@@ -113,7 +113,8 @@ var filters = []string{
 	`const parent = inputPARENT ?? {}; if (parent['NAME']) throw new Rejection('denied'); return structuredClone(input)`,
 }
 
-// disguise returns an object in which queries find true at a path. Its form is usually not the path's.
+// disguise returns an object in which queries find true at a path. Its form is usually not the
+// path's.
 func disguise(r *rand.Rand, path []string) string {
 	if len(path) == 0 {
 		return "true"
@@ -136,8 +137,8 @@ func disguise(r *rand.Rand, path []string) string {
 	return fmt.Sprintf(`{"n":%d,%q:%s}`, r.IntN(9), name, value)
 }
 
-// Whatever code has seen as absent or false is also absent or false for its queries, for the queries
-// of clients and for rules, unless the call is rejected.
+// Whatever code has seen as absent or false is also absent or false for its queries, for the
+// queries of clients and for rules, unless the call is rejected.
 func TestFilteredInputHasOneMeaning(t *testing.T) {
 	t.Parallel()
 	seed := rand.Uint64()

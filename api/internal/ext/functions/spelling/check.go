@@ -118,7 +118,8 @@ func (w *walker) text(value []byte, at model.Declaration) error {
 // tolerant accepts what JSON.parse accepts.
 var tolerant = json.JoinOptions(jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
 
-// value reads the next value of the decoder, which is at w.path or is an element of the array there.
+// value reads the next value of the decoder, which is at w.path or is an element of the array
+// there.
 func (w *walker) value(decoder *jsontext.Decoder, at model.Declaration, isElement bool) error {
 	kind := decoder.PeekKind()
 	if kind == '"' && w.entersText {

@@ -13,9 +13,9 @@ import (
 
 // This file handles the top-level names whose case a client has chosen without passing a check.
 
-// Respell returns a JSON object whose undeclared top-level names are spelled as the code reads them.
-// It returns any other JSON value unchanged.
-// If paths is not nil, it considers only the names with which those case-folded paths start.
+// Respell returns a JSON object whose undeclared top-level names are spelled as the code reads
+// them. It returns any other JSON value unchanged. If paths is not nil, it considers only the names
+// with which those case-folded paths start.
 func (n *Names) Respell(object []byte, declared Declared, paths []string) ([]byte, error) {
 	others := n.otherSpellings(object)
 	maps.DeleteFunc(others, func(expected, _ string) bool {

@@ -40,17 +40,21 @@ const (
 
 // observe returns the evidence that a cell of the reader's file provides.
 func (r *Reader) observe(cell string) evidence {
-	text, isString := r.content(cell)
+	return observeCell(cell, r.cfg.Format, r.cfg.Dialect.Decimal)
+}
+
+func observeCell(cell string, format Format, decimal string) evidence {
+	text, isString := contentOf(cell, format)
 	trimmed := strings.TrimSpace(text)
 	switch {
 	case trimmed == "":
 		return 0
-	case r.cfg.Format == XLSX:
+	case format == XLSX:
 		return observeSheetCell(trimmed, isString)
 	case isString:
 		return sawString
 	}
-	e := observe(trimmed, r.cfg.Dialect.Decimal)
+	e := observe(trimmed, decimal)
 	if e&sawDate != 0 && trimmed != text {
 		e |= sawRewritten
 	}
@@ -69,7 +73,8 @@ func observeSheetCell(text string, isString bool) evidence {
 	return e
 }
 
-// observe returns the evidence that unescaped text provides. The decimal mark is "" if it is unknown.
+// observe returns the evidence that unescaped text provides. The decimal mark is "" if it is
+// unknown.
 func observe(text, decimal string) evidence {
 	switch text = strings.TrimSpace(text); {
 	case text == "":

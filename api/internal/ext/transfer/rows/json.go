@@ -131,8 +131,8 @@ func errUnclosedString(element uint64) error {
 	return fault.New(fault.IllegalArgument, `cannot find the end of record %d, which is not valid JSON; within a string, write a quotation mark as \" and a line break as \n`, element)
 }
 
-// Check reads about the next maxBytes bytes of a JSON file, only to find the errors that would end an
-// import. It reports whether it has reached the end of the file.
+// Check reads about the next maxBytes bytes of a JSON file, only to find the errors that would end
+// an import. It reports whether it has reached the end of the file.
 func (r *Reader) Check(maxBytes int64) (isDone bool, err error) {
 	if r.isLines && len(r.cfg.Mapping.Columns) == 0 { // Each line stands alone.
 		return true, nil

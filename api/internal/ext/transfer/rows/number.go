@@ -121,17 +121,30 @@ func isIPv4(grouped string) bool {
 		!slices.ContainsFunc(strings.Split(grouped, "."), func(g string) bool { return len(g) == 3 && (g > "255" || g[0] == '0') })
 }
 
-// currencies lists the signs and codes that can accompany an amount, each after those that contain
-// it. The yen sign has the code of a backslash in Shift JIS. Tasks store the indexes.
+// currencies lists the signs and codes that can accompany an amount. The yen sign has the code of a
+// backslash in Shift JIS. Tasks store the indexes.
 var currencies = strings.Fields(`US$ CA$ AU$ NZ$ HK$ MX$ R$ A$ C$ $ € £ ¥ ￥ \ 円 元 ₩ ₹ ₽ ₺ ₪ ₴ ฿ ₫ ₱ zł Kč Ft kr. kr
 	USD EUR GBP JPY CHF CAD AUD NZD CNY INR BRL MXN SEK NOK DKK PLN CZK HUF`)
+
+var currencyUnits = func() map[string]uint8 {
+	units := map[string]uint8{}
+	for i, currency := range currencies {
+		units[currency] = uint8(i + 1) // #nosec G115 -- the list is short
+	}
+	return units
+}()
+
+const letters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
 
 // percent is the unit of a percentage.
 const percent = 255
 
-// parseAmount is like parseNumber, but also accepts a currency, a percent sign, and the ways in which
-// accountants write a negative number.
+// parseAmount is like parseNumber, but also accepts a currency, a percent sign, and the ways in
+// which accountants write a negative number.
 func parseAmount(cell string, mark byte) number {
+	if hasWord(cell) { // This saves time.
+		return number{}
+	}
 	if n := parseNumber(cell, mark); n.json != "" {
 		return n
 	}
@@ -159,6 +172,18 @@ func parseAmount(cell string, mark byte) number {
 	return n
 }
 
+// hasWord reports whether a cell has more lowercase letters than any amount.
+func hasWord(cell string) bool {
+	const maxLetters = len("kr")
+	count := 0
+	for _, c := range []byte(cell) {
+		if c >= 'a' && c <= 'z' {
+			count++
+		}
+	}
+	return count > maxLetters
+}
+
 // cutSign removes a minus sign at either end of an amount, or the parentheses around it.
 func cutSign(cell string) (rest string, isNegative bool) {
 	for _, sign := range [][2]string{{"(", ")"}, {"-", ""}, {"−", ""}, {"▲", ""}, {"△", ""}, {"", "-"}} {
@@ -176,18 +201,18 @@ func cutUnit(cell string) (rest string, unit uint8) {
 	if rest, ok := strings.CutSuffix(cell, "%"); ok {
 		return strings.TrimSpace(rest), percent
 	}
-	for i, currency := range currencies {
-		rest, ok := strings.CutPrefix(cell, currency)
-		isCode := currency[0] >= 'A' && currency[0] <= 'z' && currency != `\` && !strings.Contains(currency, "$")
-		if ok && isCode && rest == strings.TrimSpace(rest) {
-			continue // "EUR100" is probably an identifier.
-		}
-		if !ok {
-			rest, ok = strings.CutSuffix(cell, currency)
-		}
-		if ok {
-			return strings.TrimSpace(rest), uint8(i + 1) // #nosec G115 -- the list is short
-		}
+	// The unit must be all that precedes or follows the digits.
+	first, last := strings.IndexAny(cell, digits+".,-("), strings.LastIndexAny(cell, digits+")")
+	if first < 0 || last < 0 {
+		return cell, 0
+	}
+	prefix := strings.TrimSpace(cell[:first])
+	isIdentifier := len(prefix) == first && strings.Trim(prefix, letters) == "" // as in "EUR100"
+	if unit := currencyUnits[prefix]; unit != 0 && !isIdentifier {
+		return cell[first:], unit
+	}
+	if unit := currencyUnits[strings.TrimSpace(cell[last+1:])]; unit != 0 {
+		return cell[:last+1], unit
 	}
 	return cell, 0
 }

@@ -13,8 +13,8 @@ var separatorLine = regexp.MustCompile(`^(?i)"?sep=([^\r\n])"?[,;\t]*(?:\r\n?|\n
 type separatorCounts [len(separators)]int
 
 // detectSeparator returns the separator that splits the most lines of a sample into the same number
-// of cells. It returns a [Question] if two separators fit equally well. The number of columns cannot
-// decide, because unquoted cells often contain commas.
+// of cells. It returns a [Question] if two separators fit equally well. The number of columns
+// cannot decide, because unquoted cells often contain commas.
 func detectSeparator(sample []byte) (byte, error) {
 	if end := bytes.LastIndexAny(sample, "\r\n"); len(sample) == bufferSize && end > 0 {
 		sample = sample[:end] // The last line may be incomplete.
@@ -60,8 +60,8 @@ func separatorScore(lines []separatorCounts, separator int) int {
 	return consistent + containing
 }
 
-// hasDecimalCommas reports whether the only unquoted commas of a sample are in lines that consist of
-// a number. Spreadsheets that write a decimal comma do not quote it.
+// hasDecimalCommas reports whether the only unquoted commas of a sample are in lines that consist
+// of a number. Spreadsheets that write a decimal comma do not quote it.
 func hasDecimalCommas(sample []byte) bool {
 	found := false
 	for line := range bytes.FieldsFuncSeq(sample, func(c rune) bool { return c == '\r' || c == '\n' }) {

@@ -204,7 +204,11 @@ func (r *Reader) lineRange() string {
 
 // content returns the text of a cell, and reports whether the file marks it as a string.
 func (r *Reader) content(cell string) (text string, isString bool) {
-	if r.cfg.Format != XLSX {
+	return contentOf(cell, r.cfg.Format)
+}
+
+func contentOf(cell string, format Format) (text string, isString bool) {
+	if format != XLSX {
 		return unescape(cell)
 	}
 	text, isString = strings.CutPrefix(cell, "'")

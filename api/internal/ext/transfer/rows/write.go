@@ -69,8 +69,8 @@ func NewWriter(format Format, typ string, layout Layout) *Writer {
 }
 
 // Select makes w write only the properties of each entity, without its UUID, type and timestamps.
-// In a table, the columns have the given names and order, even if no entity has a value for them. The
-// names must differ when case is ignored. Select must precede all other calls.
+// In a table, the columns have the given names and order, even if no entity has a value for them.
+// The names must differ when case is ignored. Select must precede all other calls.
 func (w *Writer) Select(names []string) {
 	w.isSelection = true
 	if w.format == JSON {
@@ -138,7 +138,7 @@ func (w *Writer) observe(text string) evidence {
 	if w.format == XLSX {
 		cell = "'" + cell
 	}
-	return (&Reader{cfg: &Config{Format: w.format}}).observe(cell)
+	return observeCell(cell, w.format, "")
 }
 
 func isASCII(text string) bool {
@@ -301,8 +301,8 @@ func (w *Writer) cellOf(value []byte, column Type) xlsx.Cell {
 	return xlsx.Cell{Kind: xlsx.Number, Text: text}
 }
 
-// stringCell returns the text of the cell for a string. isMixed is true if its column also has other
-// types, so that the header cannot declare it.
+// stringCell returns the text of the cell for a string. isMixed is true if its column also has
+// other types, so that the header cannot declare it.
 func (w *Writer) stringCell(text string, isMixed bool) string {
 	if w.format == CSV {
 		return escape(text, isMixed)

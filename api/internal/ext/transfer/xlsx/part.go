@@ -77,8 +77,8 @@ func (p *part) each(visit func(start xml.StartElement) error) error {
 	return nil
 }
 
-// text consumes the rest of the current element, and returns the text of the elements t and v within
-// it. It omits phonetic hints, which Japanese workbooks add to their strings.
+// text consumes the rest of the current element, and returns the text of the elements t and v
+// within it. It omits phonetic hints, which Japanese workbooks add to their strings.
 func (p *part) text() (string, error) {
 	var text strings.Builder
 	isValue, isHint, hasFormula := false, false, false

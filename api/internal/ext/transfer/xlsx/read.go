@@ -44,7 +44,8 @@ func (w *Workbook) Rows(sheet Sheet, reserve func(bytes int) error) (*Rows, erro
 func (r *Rows) Offset() int64 { return r.part.decoder.InputOffset() }
 
 // Next returns the cells of the next row, which are valid until the next call, and the number of
-// omitted rows before it. A formula yields its saved result. Next returns io.EOF after the last row.
+// omitted rows before it. A formula yields its saved result. Next returns io.EOF after the last
+// row.
 func (r *Rows) Next() (cells []Cell, skipped int, err error) {
 	for {
 		token, err := r.part.token()
@@ -107,7 +108,8 @@ func (r *Rows) readCells() error {
 	})
 }
 
-// columnOf returns the zero-based column of a position such as "AB12", or next if it has no letters.
+// columnOf returns the zero-based column of a position such as "AB12", or next if it has no
+// letters.
 func columnOf(position string, next int) int {
 	column := 0
 	for _, c := range position {
