@@ -30,7 +30,7 @@ func TestFingerprintsAreStable(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := fmt.Sprintf("%x %.8x", (&search{req: req}).fingerprint(), sha256.Sum256(scope.Fingerprint())); got != want {
+		if got := fmt.Sprintf("%x %.8x", (&search{req: req, order: new(order)}).fingerprint(), sha256.Sum256(scope.Fingerprint())); got != want {
 			t.Errorf("%q: got %q, want %q", text, got, want)
 		}
 	}

@@ -124,6 +124,13 @@ func CompileFor(collection string, s *entity.Settings) *Model {
 	return m
 }
 
+// WithoutAllowList returns a model that protects only the properties that its settings name.
+func (m *Model) WithoutAllowList() *Model {
+	unlimited := *m
+	unlimited.writable = nil
+	return &unlimited
+}
+
 // isUnlisted reports whether the allow list lacks a case-folded, top-level property.
 func (m *Model) isUnlisted(name string) bool {
 	return m.writable != nil && !m.writable[name] && !isBuiltInWritable(m.collection, name)

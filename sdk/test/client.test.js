@@ -292,8 +292,8 @@ test('users sign up, sign in and sign out', async () => {
   const app = connect('todo')
   const seen = []
   const unsubscribe = app.onAuthChange((user) => seen.push(user?.username))
-  const lee = await app.signUp({ username: 'lee', password: 'pw4lee-24', city: 'Oslo' })
-  assert.deepEqual([lee.city, app.user.username], ['Oslo', 'lee'])
+  const lee = await app.signUp({ username: 'lee', password: 'pw4lee-24', name: 'Lee' })
+  assert.deepEqual([lee.name, app.user.username], ['Lee', 'lee'])
   const todos = app.collection('todos')
   await todos.create({ text: 'buy milk' })
 

@@ -123,7 +123,7 @@ test('useLiveFunction follows its arguments, and useLiveQuery its expansions', a
   await management.functions('acme', 'todo').deploy({
     code: `import { query } from 'trellis'
       export const greet = query({ allow: 'users' }, async (ctx, { word }) =>
-        word + ' ' + (await ctx.collection('users').get(ctx.user.uuid)).mood)`,
+        word + ' ' + (await ctx.collection('users').get(ctx.user.uuid)).picture)`,
   })
   const { app, todos } = await signUp('functions')
   await todos.create({ text: 'a' })
@@ -132,9 +132,9 @@ test('useLiveFunction follows its arguments, and useLiveQuery its expansions', a
   await until(() => hook.view?.loading === false && list.view?.data)
   hook.set('very')
   await until(() => hook.view.data === 'very undefined')
-  await app.users.update('me', { mood: 'glad' })
+  await app.users.update('me', { picture: 'glad' })
   await until(() => hook.view.data === 'very glad')
-  await until(() => list.view.data[0].metadata.expand.owner.mood === 'glad')
+  await until(() => list.view.data[0].metadata.expand.owner.picture === 'glad')
   hook.set('so')
   await until(() => hook.view.data === 'so glad')
   await app.signOut()

@@ -86,7 +86,7 @@ func isAppliedByWrite(e *account.Event) bool {
 
 // storeNewAccount applies the first operation of a sign-up, which writes the account's entity.
 func storeNewAccount(tx *Tx, op *command.ChangeAccount) error {
-	tx = tx.withPolicy(tx.policy.ForSignUp(op.ID, op.Event.Anonymous))
+	tx = tx.withPolicy(tx.policy.ForSignUp(op.ID, &op.Event))
 	store := func() error { return applyCompletely(tx, op.Ops[0]) }
 	switch first := op.Ops[0].(type) {
 	case command.CreateEntities:

@@ -1,6 +1,7 @@
 package write
 
 import (
+	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -304,11 +305,12 @@ func (p Policy) within(cause Policy) Policy {
 type signUp struct {
 	account   entity.ID
 	anonymous bool
+	provider  bool // whether an identity provider has supplied the properties
 }
 
 // ForSignUp returns the policy for the write that stores an account at its sign-up. An anonymous
 // user has no profile, so it passes through neither the hook nor the schema.
-func (p Policy) ForSignUp(account entity.ID, anonymous bool) Policy {
-	p.signUp = signUp{account: account, anonymous: anonymous}
+func (p Policy) ForSignUp(id entity.ID, event *account.Event) Policy {
+	p.signUp = signUp{account: id, anonymous: event.Anonymous, provider: event.Evidence.Has(account.Issuer)}
 	return p
 }

@@ -40,6 +40,9 @@ func (w *Writer) checkNewProperties(p Policy, write verdicts.Write) error {
 		return err
 	}
 	r.Anonymous = p.signUp.anonymous && p.signUp.account == e.ID
+	if p.signUp.provider && p.signUp.account == e.ID { // The user has not chosen these properties.
+		r.Model = r.Model.WithoutAllowList()
+	}
 	if err := r.Create(e); err != nil {
 		return txn.OverBudget(err)
 	}

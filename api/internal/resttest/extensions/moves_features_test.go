@@ -205,7 +205,7 @@ func TestRequestsSucceedDuringAMove(t *testing.T) {
 				calls = append(calls, []apitest.Call{
 					keyed, upload, user("POST", "/items", `{"a":1}`), user("POST", "/items", apitest.Object{"large": strings.Repeat("x", 100<<10)}),
 					user("POST", "/reviews", `{"a":1}`), user("PUT", "/docs/"+name, `{"a":1}`), user("DELETE", "/docs/"+name+"x", nil),
-					user("POST", "/users/me/likes/docs/"+name, nil), user("POST", "/_teams", apitest.Object{"name": name}), user("PUT", "/users/me", apitest.Object{name: 1}),
+					user("POST", "/users/me/likes/docs/"+name, nil), user("POST", "/_teams", apitest.Object{"name": name}), user("PUT", "/users/me", apitest.Object{"name": name}),
 					user("POST", "/_batch", `{"operations":[{"method":"POST","path":"/notes","body":{"a":1}}]}`), user("PUT", "/docs?ql=name='"+name+"'", `{"b":1}`),
 					user("POST", "/users/me/activities", `{"verb":"post"}`), user("POST", "/devices", `{}`),
 					user("DELETE", "/docs?ql=name='"+name+"q'", nil), user("PUT", "/docs/"+name+"new", `{"a":1}`),
@@ -419,7 +419,7 @@ func TestApplicationIsDeletedDuringAMove(t *testing.T) {
 			m.awaitState(end)
 			m.OK(apitest.Call{Method: "PUT", Path: apps + m.Acme.AppID, Token: m.AdminToken})
 			for _, w := range m.nodes {
-				w.OK(apitest.Call{Method: "PUT", Path: resttest.ShopPath + "/users/me", Token: m.LeeToken, Body: `{"a":1}`})
+				w.OK(apitest.Call{Method: "PUT", Path: resttest.ShopPath + "/users/me", Token: m.LeeToken, Body: `{"name":"Lee"}`})
 			}
 			if got, want := m.Application().Partition, m.Node.FirstPartition(t.Context(), m.number); got != want {
 				t.Errorf("the restored record names partition %d, want %d", got, want)

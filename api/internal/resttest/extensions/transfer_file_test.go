@@ -288,14 +288,18 @@ func TestEmptyLinesAreSkipped(t *testing.T) {
 	}
 }
 
-// TestRowsAreValidated verifies that rows are validated like POST requests, and that the rows
-// before a malformed part of the file are imported.
+// TestRowsAreValidated verifies that rows are validated like POST requests, and that nothing
+// is imported from an incomplete JSON array.
 func TestRowsAreValidated(t *testing.T) {
 	t.Parallel()
 	w := resttest.NewTransferEnv(t)
 	envFor(w, "shop", "POST", "/items/_settings", `{"schema":{"properties":{"price":{"type":"number"}}}}`)
-	job := waitForJob(w, uploadImport(w, resttest.ShopManagement, "items", "json", `[{"name":"a"}, {"name":"A"}, {"price":"x"}, 7, {x}, {"price":1}, {"name":`))
-	if job.State != "FAILED" || !strings.Contains(job.Message, "element 7") || job.File.Imported != 2 || job.File.Failed != 4 || job.Stored != 0 {
+	job := waitForJob(w, uploadImport(w, resttest.ShopManagement, "items", "json", `[{"name":"a"}, {"name":"A"}, {"price":"x"}, 7, {x}, {"price":1}]`))
+	if job.File.Imported != 2 || job.File.Failed != 4 || job.Stored != 0 {
+		t.Errorf("%+v %+v", job, job.Progress)
+	}
+	job = waitForJob(w, uploadImport(w, resttest.ShopManagement, "items", "json", `[{"name":"b"}, {"name":`))
+	if job.State != "FAILED" || !strings.Contains(job.Message, "element 2") || job.File.Imported != 0 {
 		t.Errorf("%+v %+v", job, job.Progress)
 	}
 	if job := waitForJob(w, uploadImport(w, resttest.ShopManagement, "roles", "csv", "name\nguest\nnew")); job.File.Imported != 1 || job.File.Failed != 1 {

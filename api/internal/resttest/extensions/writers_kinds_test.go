@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -57,12 +58,16 @@ var writerKinds = []writerKind{
 	{"actions", true, func(c *writerClient, w logicalWrite) string { return c.inFunction("act", w) }},
 }
 
+// awkwardName matches a member name that is empty, dotted, capitalized or escaped.
+var awkwardName = regexp.MustCompile(`"([^"]*[.A-Z\\][^"]*)?":`)
+
 // writerFunctions performs a logical write in a function, and returns the code of its error.
 const writerFunctions = `
 const perform = (items, { op, name, body }) => op === 'create' ? items.create(body) : op === 'delete' ? items.delete(name) : items[op](name, body)
+const decode = ({ write }) => JSON.parse(decodeURIComponent(write))
 const codeOf = (e) => e.code ?? (e instanceof Rejection ? 'rejected' : /not found/.test(e.message) ? 'entity_not_found' : 'illegal_argument')
-export const mutate = mutation((ctx, w) => perform(ctx.collection(w.collection), w).then(() => '', codeOf))
-export const act = action((ctx, w) => perform(ctx.app.collection(w.collection), w).then(() => '', codeOf))
+export const mutate = mutation((ctx, w) => perform(ctx.collection(w.collection), decode(w)).then(() => '', codeOf))
+export const act = action((ctx, w) => perform(ctx.app.collection(w.collection), decode(w)).then(() => '', codeOf))
 const content = ({ uuid, type, created, modified, number, 'file-metadata': file, ...rest }) => rest
 const log = (collection) => (ctx, { entity, former }) => ctx.collection('logs').create({
   collection, subject: (entity ?? former).name, change: JSON.stringify({ former: former && content(former), entity: entity && content(entity) }) })
@@ -279,8 +284,12 @@ func (c *writerClient) inFunction(function string, w logicalWrite) string {
 	if c.collection == "users" && function == "mutate" && bytes.Contains(w.Body, []byte(`"email"`)) { // This needs an action.
 		return unsupported
 	}
-	args, _ := json.Marshal(w)
-	args = bytes.Replace(args, []byte("{"), fmt.Appendf(nil, `{"collection":%q,`, c.collection), 1)
-	a := c.try(resttest.FunctionCall(c.AdminToken, function, string(args)))
+	if c.hook != "" && awkwardName.Match(w.Body) { // A hook can reject such a name only in a request.
+		return unsupported
+	}
+	write, _ := json.Marshal(w)
+	// The write is encoded, because a function cannot store the undeclared parts of its input.
+	args := fmt.Sprintf(`{"collection":%q,"write":%q}`, c.collection, url.PathEscape(string(write)))
+	a := c.try(resttest.FunctionCall(c.AdminToken, function, args))
 	return classOf(cmp.Or(a.Str("error"), a.Str("data")))
 }

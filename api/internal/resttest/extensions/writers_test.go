@@ -87,8 +87,12 @@ func newWriterTrial(t *testing.T, seed uint64) *writerTrial {
 	r.AsAdmin("POST", "/parents", `{"name":"p"}`)
 	for _, c := range collections {
 		// These entities predate all settings.
-		r.AsAdmin("POST", "/"+c, `[{"name":"a","group":"g","kind":"b","Extra":0,"big":9007199254740993},
-			{"name":"b","group":"g","code":"z","Status":"old","n":-3},{"name":"c","group":"g","code":"z","review.ok":true}]`)
+		stored := `[{"name":"a","group":"g","kind":"b","Extra":0,"big":9007199254740993},
+			{"name":"b","group":"g","code":"z","Status":"old","n":-3},{"name":"c","group":"g","code":"z","review.ok":true}]`
+		if c == "rows" || c == "requests" { // Unlike a request, an import adopts the stored spelling.
+			stored = strings.Replace(stored, "Status", "status", 1)
+		}
+		r.AsAdmin("POST", "/"+c, stored)
 		if code += fmt.Sprintf("export const after_%s = after(%[1]q, log(%[1]q))\n", c); r.hook != "" {
 			code += fmt.Sprintf("export const before_%s = before(%[1]q, ({ entity, former }) => { %s })\n", c, r.hook)
 		}

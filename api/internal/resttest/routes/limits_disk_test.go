@@ -53,7 +53,7 @@ func TestUncountedWritesStayNearQuota(t *testing.T) {
 	f := &fixture{exampleServer: s, t: t, entry: s.routes["POST "+route.InApp+"/_teams"], org: fixtureValues{}, app: fixtureValues{}}
 	team := f.run(routeName(f.entry)).Str("entities", 0, "uuid")
 	app := f.setQuota(quota)
-	f.do("PUT", route.InApp+"/users/_settings", `{"entityBytes":5000000}`)
+	f.do("PUT", route.InApp+"/users/_settings", `{"entityBytes":5000000,"writable":["pad"]}`)
 	f.doAs("ann", "PUT", route.InApp+"/users/me", paddedObject(2<<20))
 	f.value("items")
 	f.propose(app, command.KeepChanges{Collection: "items", Until: 1 << 50})

@@ -61,7 +61,7 @@ func (im *importCommand) deploySettings(ctx context.Context, collection string, 
 	app := url.PathEscape(im.App)
 	path := fmt.Sprintf("/%s/%s/%s/_settings?replace_all=false", org, app, url.PathEscape(collection))
 	if im.replace || im.yes { // Protecting a property makes the values of existing accounts trusted.
-		path += "&allowDestructive=true"
+		path += "&allowDestructive=true&allowWidening=true"
 	}
 	err = im.requestJSON(ctx, http.MethodPut, path, body, &stored)
 	if err != nil {
