@@ -37,7 +37,7 @@ func TestImportExposesNoData(t *testing.T) {
 		w.OK(apitest.Call{Method: "POST", Path: "/management/orgs/acme/apps", Token: s.Admin, Body: apitest.Object{"name": app, "access": access}})
 		w.OK(apitest.Call{Method: "POST", Path: "/acme/" + app + "/users", Body: apitest.Object{"username": "eve", "password": apitest.Password}})
 		return w, w.UserToken("acme/"+app, "eve", apitest.Password), func(from, dir string, flags ...string) (string, error) {
-			return runWithConverter(t, s, append([]string{"import", "--credentials", "--org", "acme", "--app", app, "--from", from, dir}, flags...)...)
+			return runWithConverter(t, s, append([]string{"import", "--credentials", "--yes", "--org", "acme", "--app", app, "--from", from, dir}, flags...)...)
 		}
 	}
 	// wantAdminOnly verifies that the test value "s3cret" at each path is visible to an
