@@ -191,19 +191,21 @@ func (s *search) aggregate() {
 		s.aggregateSeparate(a)
 	case s.req.List != nil:
 		s.eachListed(false, func(_ int64, e *entity.Entity) bool { return addIfMatches(s.req.From.ID, e) })
-	default:
-		s.aggregateCollection(a)
+	case s.collectionState(s.req.From.ID) != nil:
+		part := s.collectionState(s.req.From.ID)
+		if p := s.raceColumns(part, func() { s.aggregateCollection(a, part) }); p != nil {
+			a.reset()
+			a = p.aggregation
+			a.index = "columns"
+			s.fail(s.meter.retain(a.size))
+		}
 	}
 	if s.err == nil {
 		a.meter, s.aggregation = nil, a
 	}
 }
 
-func (s *search) aggregateCollection(a *Aggregation) {
-	part := s.collectionState(s.req.From.ID)
-	if part == nil {
-		return
-	}
+func (s *search) aggregateCollection(a *Aggregation, part *collectionState) {
 	s.substitute(part)
 	s.findSeparate()
 	if part.hidesAll() || s.aggregateBySorting(a, part) {

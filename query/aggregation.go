@@ -9,12 +9,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
-	"github.com/trellisdb/trellis/internal/isotime"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/cond"
 	"github.com/trellisdb/trellis/query/model"
@@ -36,9 +34,9 @@ const (
 // Aggregation is the result of an aggregate query. It is not safe for concurrent use.
 type Aggregation struct {
 	spec     *ql.Aggregate
-	grouping []int // indexes of the outputs that define groups
-	computed []int // indexes of the outputs that need an accumulator
-	zones    []*time.Location
+	grouping []int     // indexes of the outputs that define groups
+	computed []int     // indexes of the outputs that need an accumulator
+	periods  []periods // by output
 
 	groups  map[string]*group
 	matches int64  // number of entities
@@ -147,7 +145,7 @@ func (s *search) newAggregation() *Aggregation {
 	a.current = entityValues{aggregation: a, outputs: map[string][]int{}, values: make([]outputValues, len(spec.Outputs))}
 	for i, o := range spec.Outputs {
 		zone, _ := o.Location()
-		a.zones = append(a.zones, zone)
+		a.periods = append(a.periods, periods{kind: o.Func, zone: zone})
 		if o.Func == ql.Count {
 			continue
 		}
@@ -300,6 +298,16 @@ func (a *Aggregation) accumulate(to *accumulator, output int, age uint64) error 
 	growth := len(best.spelling) - len(to.best.spelling)
 	to.best, to.holder = best, age
 	return a.retain(2*growth, growth)
+}
+
+// accumulateEntity adds the values of an entity for only one output.
+func (a *Aggregation) accumulateEntity(to *accumulator, output int, e *entity.Entity, typ string) error {
+	defer a.current.release()
+	if err := a.current.read(e, typ); err != nil {
+		return err
+	}
+	err := a.accumulate(to, output, uint64(e.Seq))
+	return cmp.Or(err, a.current.err)
 }
 
 var errNotAggregated = errors.New("query: removed entity is not part of the aggregation")
@@ -603,7 +611,7 @@ func (v *entityValues) Scalar(path []byte, value *entity.Value) {
 		case f == ql.Value:
 			v.addDistinct(values, value)
 		case f.Groups():
-			if start, ok := periodStart(f, value, v.aggregation.zones[output]); ok {
+			if start, ok := v.aggregation.periods[output].start(value); ok {
 				v.addDistinct(values, &entity.Value{Class: entity.NumberClass, Number: entity.Int(start)})
 			}
 		case f == ql.Min || f == ql.Max:
@@ -717,33 +725,4 @@ func eachString(text []byte, path string, visit func(text []byte)) int {
 		visit(text[:size:size])
 	}
 	return size
-}
-
-// periodStart returns the start of the period that contains a time, in Unix milliseconds. The value
-// is a number of milliseconds, or a string that [isotime.Parse] accepts.
-func periodStart(period ql.Func, value *entity.Value, zone *time.Location) (int64, bool) {
-	const maxMillis = 8.64e15 // The range is that of a JavaScript Date.
-	var t time.Time
-	var ok bool
-	if value.Class == entity.NumberClass {
-		t, ok = time.UnixMilli(int64(math.Floor(value.Number.Float))), math.Abs(value.Number.Float) <= maxMillis
-	} else {
-		t, ok = isotime.Parse(value.String, zone)
-	}
-	if !ok {
-		return 0, false
-	}
-	t = t.In(zone)
-	year, month, day := t.Date()
-	switch period {
-	case ql.Hour:
-		return (t.Unix() - int64(60*t.Minute()+t.Second())) * 1000, true
-	case ql.Week:
-		day -= (int(t.Weekday()) + 6) % 7
-	case ql.Month:
-		day = 1
-	case ql.Year:
-		month, day = time.January, 1
-	}
-	return isotime.InZone(time.Date(year, month, day, 0, 0, 0, 0, time.UTC), zone).UnixMilli(), true
 }

@@ -355,6 +355,7 @@ type search struct {
 	separate  separateSet
 	merged    mergedMatches
 
+	usedColumns bool // whether the column plan has supplied the result
 	lacksPoints bool // whether [catalog.unindexedPoints] has found any
 
 	waste waste
@@ -366,6 +367,7 @@ type search struct {
 	entities        *scan        // iterator over entity records, used by fetch
 	key, pos        []byte       // scratch buffers
 	offset, skipped int          // number of matches to skip before the page starts, and number skipped so far
+	shortlist       []item       // see [search.approximatePage]
 	aggregation     *Aggregation // result of an aggregate query
 
 	storage entity.StorageID // last result of storageOf
@@ -405,8 +407,7 @@ func (s *search) run() {
 	case s.req.List != nil:
 		s.listed()
 	default:
-		s.findSeparate()
-		s.collection()
+		s.pageOfCollection()
 	}
 }
 
@@ -483,7 +484,8 @@ func (s *search) page() (*Page, error) {
 	for i := range s.rows {
 		s.rows[i].admitted, s.rows[i].viewer = true, s.req.For
 		last := i == len(s.rows)-1 && s.full()
-		if isDirect || (!last && !s.req.Cursors) {
+		hasCursors := !isDirect && !s.order.isApproximate()
+		if !hasCursors || (!last && !s.req.Cursors) {
 			continue
 		}
 		pos, err := s.positionOf(&s.rows[i])
@@ -527,6 +529,15 @@ func (s *search) positionOf(row *Row) ([]byte, error) {
 	}
 	err := l.read(&row.Entity)
 	return l.appendPosition(nil, &row.Entity, seq), err
+}
+
+// discardRows empties the page, because another plan supplies it.
+func (s *search) discardRows() {
+	s.rows = nil
+	s.skipped = 0
+	s.bytes = 0
+	s.outOfMemory = false
+	s.merged.next = 0
 }
 
 // remaining returns the number of entities that the search must still skip or add to the page.

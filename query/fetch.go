@@ -79,6 +79,10 @@ func (s *search) decodeUncharged(raw []byte, seq entity.Seq) (entity.Entity, boo
 // emitItems fetches the entities identified by items and adds them to the page, in order. Every
 // entity must exist, because the items were read from the same storage view.
 func (s *search) emitItems(items []item) {
+	if s.order.signs != nil {
+		s.shortlist = items
+		return
+	}
 	skip := min(max(s.offset-s.skipped, 0), len(items))
 	s.skipped += skip
 	items = items[skip:]

@@ -75,6 +75,7 @@ func newFixture(t testing.TB) *fixture {
 	cfg.CursorKey = cursor.Key{7}
 	engine := New(cfg)
 	engine.tune.yieldTime = 0 // Yields must not depend on the speed of the machine.
+	engine.tune.minColumnEntities = 0
 	return &fixture{t: t, state: storagetest.Open(t, storagetest.NewDisk()).State(), engine: engine, kinds: map[entity.CollectionID]*testCollection{}}
 }
 

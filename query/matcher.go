@@ -118,7 +118,7 @@ func (l *matcher) readOwn(e *entity.Entity) error {
 		return err
 	}
 	if l.order != nil && l.order.near != nil && len(l.Stored.Vector) == len(l.order.near.Vector) {
-		l.distance = l.order.near.Vector.Distance(l.Stored.Vector)
+		l.distance = l.order.distanceTo(l.Stored.Vector)
 	}
 	return nil
 }

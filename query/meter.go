@@ -88,7 +88,8 @@ type searchMeter struct {
 	// switchPlan, if it is not nil, is called whenever the search yields, so that competing query
 	// plans can run.
 	switchPlan func() error
-	slice      int // maximum number of keys examined in one time slice while several query plans are competing
+	race       *columnRace // receives the effort of the search; may be nil
+	slice      int         // maximum number of keys examined in one time slice while several query plans are competing
 
 	// The working memory of the search is the sum of the following fields, in bytes.
 	retained int // memory for sets, sort candidates and compiled conditions
@@ -139,6 +140,14 @@ func (m *searchMeter) read(bytes int) error {
 	if err := m.reserve(); err != nil {
 		return err
 	}
+	if m.race != nil {
+		m.race.load(bytes)
+	}
+	return m.pace(bytes)
+}
+
+// pace yields whenever the search has read a certain amount of data.
+func (m *searchMeter) pace(bytes int) error {
 	m.bytes += bytes
 	if m.bytes < yieldBytes {
 		return nil
@@ -182,6 +191,11 @@ func (m *searchMeter) checkpoint() error {
 // add accounts for n more examined keys.
 func (m *searchMeter) add(n int) error {
 	m.examined += n
+	if m.race != nil {
+		if err := m.race.spend(n); err != nil {
+			return err
+		}
+	}
 	m.calls++
 	if m.calls%clockEvery == 1 && m.yieldTime > 0 && m.isOverdue() {
 		return m.Pause(0)

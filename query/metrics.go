@@ -6,7 +6,7 @@ import (
 	"github.com/trellisdb/trellis/internal/metrics"
 )
 
-type counters struct{ queries, examined, rows, rejected, slow, inefficient prometheus.Counter }
+type counters struct{ queries, examined, rows, rejected, slow, inefficient, columns prometheus.Counter }
 
 func newCounters(reg prometheus.Registerer) counters {
 	return counters{
@@ -17,6 +17,7 @@ func newCounters(reg prometheus.Registerer) counters {
 		slow:     metrics.Counter(reg, "trellis_queries_slow_total", "Total number of queries that ran longer than --slow-query. A sample of them is logged."),
 
 		inefficient: metrics.Counter(reg, "trellis_queries_inefficient_total", "Total number of queries that examined many keys per result. trellis advice lists them."),
+		columns:     metrics.Counter(reg, "trellis_queries_from_columns_total", "Total number of queries whose result came from the columns that the node caches in memory."),
 	}
 }
 
@@ -25,6 +26,9 @@ func (c *counters) count(s *search, rejected bool) {
 	c.queries.Inc()
 	c.examined.Add(float64(s.meter.examined))
 	c.rows.Add(float64(len(s.rows)))
+	if s.usedColumns {
+		c.columns.Inc()
+	}
 	if rejected {
 		c.rejected.Inc()
 	}

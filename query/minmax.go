@@ -136,10 +136,7 @@ func (g *indexAggregator) addExtremes(cells []cell, extremes *[2]extremeEntry) b
 			return false
 		}
 		if e, found := s.getReadable(entity.End{Collection: g.planner.catalog.collection, Seq: holder.seq}); found {
-			if !s.fail(a.current.read(&e, s.req.From.Type)) && !s.fail(a.accumulate(&group.accumulators[i], output, uint64(e.Seq))) {
-				s.fail(a.current.err)
-			}
-			a.current.release()
+			s.fail(a.accumulateEntity(&group.accumulators[i], output, &e, s.req.From.Type))
 		}
 	}
 	return true

@@ -35,6 +35,7 @@ type order struct {
 	oldest       bool       // whether ties are ordered oldest first instead of newest first
 	maxStringLen int        // number of leading bytes of a string that are significant for sorting
 	near         *ql.Near   // the query's "near" condition; may be nil
+	signs        []byte     // signs of its vector while entities are sorted by them; see approximate.go
 	circle       *ql.Within // condition whose center is the origin for Row.Distance; may be nil
 	listed       bool       // whether the query reads an activity list, which has its own default order
 	search       *ql.Search // the query's search condition; may be nil

@@ -31,12 +31,16 @@ type tuning struct {
 	yieldTime time.Duration
 	maxValues int // maximum number of values of a subquery that become equalities
 	headStart int // number of time slices that a plan skips if it cannot finish early
+
+	minColumnEntities uint64 // minimum size of a collection for which columns are used; 0 disables them
+	columnCredit      int    // credit with which the column plan starts; see columnrace.go
 }
 
 func defaultTuning() tuning {
 	return tuning{
 		probe: 128, trial: 64, streams: 32, ties: 1 << 19, walkFactor: 1, maxUnindexed: 1000, minUUIDWalk: 10_000,
 		baseSlice: checkEvery, rivalSlice: checkEvery, yieldTime: 100 * time.Millisecond, maxValues: ql.MaxValues, headStart: 6,
+		minColumnEntities: 1000,
 	}
 }
 

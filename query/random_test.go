@@ -303,6 +303,8 @@ func (m generator) tune(w *fixture) {
 	w.engine.cfg.MaxSet = pick(m, 0, 30, 50_000)
 	slice := pick(m, [2]int{1, checkEvery}, [2]int{1, 4}, [2]int{checkEvery, checkEvery})
 	w.engine.tune.baseSlice, w.engine.tune.rivalSlice = slice[0], slice[1]
+	w.engine.tune.minColumnEntities = pick[uint64](m, 0, 1, 1)
+	w.engine.tune.columnCredit = pick(m, 0, 500, 1<<40, 1<<40)
 }
 
 // changeSettings randomly changes the index settings of a collection and sometimes reindexes all of

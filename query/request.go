@@ -159,6 +159,9 @@ func (p *Page) Truncate(n int) (bool, error) {
 	}
 	clear(p.Rows[n:])
 	p.Rows, p.Cursor = p.Rows[:n], cursor.Encode(&p.search.cfg.CursorKey, p.search.requestHash, pos)
+	if p.search.order.isApproximate() {
+		p.Cursor = ""
+	}
 	return true, nil
 }
 

@@ -96,11 +96,7 @@ func (s *search) runRestricted(part *collectionState) {
 		return
 	}
 	if winner := s.race(rivals, base); winner != nil {
-		s.rows = nil
-		s.skipped = 0
-		s.bytes = 0
-		s.outOfMemory = false
-		s.merged.next = 0
+		s.discardRows()
 		best, plan = winner.best, winner.name
 	}
 	s.explain(func() *Plan { return &Plan{Kind: plan, Examined: s.meter.examined} })
@@ -406,23 +402,30 @@ type rival struct {
 	complete bool // whether run returned true
 }
 
-// newRival returns a competing plan for the query of p. The caller must set the plan's run
-// function.
-func (p *planner) newRival(name string) *rival {
-	base := p.search
-	own := *base.collectionState(p.catalog.collection)
+// fork returns a search for another plan on the same collection. It has no key limit.
+func (s *search) fork(c entity.CollectionID) *search {
+	own := *s.collectionState(c)
 	own.matcher = nil
 	own.readable = nil
 	own.cached = 0
-	s := &search{cfg: base.cfg, tune: base.tune, view: base.view, req: base.req, order: base.order, after: base.after, separate: base.separate}
-	s.execution = (&execution{caller: base.caller})
-	if base.prober != nil {
-		s.enableProbes(base.prober.cache)
+	forked := &search{cfg: s.cfg, tune: s.tune, view: s.view, req: s.req, order: s.order, after: s.after}
+	forked.execution = &execution{caller: s.caller}
+	if s.prober != nil {
+		forked.enableProbes(s.prober.cache)
 	}
-	s.parts = map[entity.CollectionID]*collectionState{p.catalog.collection: &own}
-	s.meter = searchMeter{ctx: base.meter.ctx, budget: base.meter.budget, yieldTime: base.meter.yieldTime}
-	s.meter.restrict(base.meter.deadline, true)
-	s.meter.limit = math.MaxInt // [search.race] applies the key limit.
+	forked.parts = map[entity.CollectionID]*collectionState{c: &own}
+	forked.meter = searchMeter{ctx: s.meter.ctx, budget: s.meter.budget, yieldTime: s.meter.yieldTime}
+	forked.meter.restrict(s.meter.deadline, true)
+	forked.meter.limit = math.MaxInt
+	return forked
+}
+
+// newRival returns a competing plan for the query of p. The caller must set the plan's run
+// function. [search.race] applies the key limit.
+func (p *planner) newRival(name string) *rival {
+	s := p.search.fork(p.catalog.collection)
+	s.separate = p.search.separate
+	s.meter.race = p.search.meter.race
 	// Share the base plan's cache of property metadata, because the compiled condition holds
 	// pointers into that cache.
 	c := &catalog{search: s, collection: p.catalog.collection, storage: p.catalog.storage, settings: p.catalog.settings, known: p.catalog.known}

@@ -108,6 +108,9 @@ func newScope(place model.Place, v *storage.View, req *Request) (*Scope, *ql.Que
 	from := req.From
 	q := req.Query
 	viewer := req.For
+	if q != nil && q.IsApproximate() {
+		return nil, nil, ErrApproximate()
+	}
 	settings, err := storage.ReadSettings(v, app, from.ID)
 	if err != nil {
 		return nil, nil, err

@@ -72,7 +72,7 @@ func (p *planner) isTooFar(best *topK, rank uint64) bool {
 	if len(stored) != len(wanted) || s.fail(s.meter.add(wanted.Dimensions()/dimensionsPerKey)) {
 		return true
 	}
-	s.pos = binary.BigEndian.AppendUint64(appendDistance(s.pos[:0], wanted.Distance(stored)), rank)
+	s.pos = binary.BigEndian.AppendUint64(appendDistance(s.pos[:0], s.order.distanceTo(stored)), rank)
 	return !best.wants(s.pos)
 }
 

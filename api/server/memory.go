@@ -124,6 +124,7 @@ func (c *Config) applyMemoryDefaults(budget MemoryBudget, reference *Config) {
 	sc := &c.Node.Storage
 	sc.CacheBytes = cmp.Or(sc.CacheBytes, wholeMiB(budget.blockCacheBytes()))
 	sc.RowCacheBytes = budget.scale(sc.RowCacheBytes, 4)
+	sc.SegmentBytes = min(budget.Bytes, maxBudget) / (referenceBudget / reference.Node.Storage.SegmentBytes)
 	sc.HintBytes = budget.scale(sc.HintBytes, 4)
 	budget.scaleMemtable(&c.Node)
 }

@@ -22,6 +22,7 @@ type Condition struct {
 	nodes       []treeNode                // in preorder
 	paths       map[string]*propertyTests // tests for the JSON properties, by path
 	system      [systemProperties]*propertyTests
+	last        *propertyTests // tests for the property that was added last
 	selection   index.Selection
 	comparisons int // number of tests that read the entity, without subqueries
 	searches    []*searchTest
@@ -100,6 +101,7 @@ func (b *Builder) testsFor(property string, ignorePlan bool) *propertyTests {
 	if p, ok := systemNames[property]; ok && !b.inElement {
 		if c.system[p] == nil {
 			c.system[p] = new(propertyTests)
+			c.last = c.system[p]
 		}
 		return c.system[p]
 	}
@@ -108,6 +110,7 @@ func (b *Builder) testsFor(property string, ignorePlan bool) *propertyTests {
 	}
 	if c.paths[property] == nil {
 		c.paths[property] = new(propertyTests)
+		c.last = c.paths[property]
 		if c.isRule {
 			c.selection.Paths = append(c.selection.Paths, property)
 		}

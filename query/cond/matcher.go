@@ -173,6 +173,33 @@ func (m *Matcher) Read(e *entity.Entity) error {
 	return m.err
 }
 
+// MatchesValues evaluates the condition for an entity that has the given values at a property, and
+// nothing below it. The condition must test only that property, and [NeedsOnlyValues] must be true
+// for each of its tests. The caller must check [Matcher.Err].
+func (m *Matcher) MatchesValues(values []entity.Value) bool {
+	m.reset()
+	for i := 0; i < len(values) && m.condition.last != nil; i++ {
+		m.Pace(1 + len(values[i].String)/StepBytes)
+		m.setLeaves(m.condition.last.present)
+		m.test(m.condition.last, &values[i])
+	}
+	return m.IsTrue(0)
+}
+
+// NeedsOnlyValues returns the property of a test, and reports whether its case-folded values decide
+// the test.
+func NeedsOnlyValues(test ql.Node) (property string, ok bool) {
+	switch n := test.(type) {
+	case *ql.Compare:
+		return n.Property, n.Exact == ""
+	case *ql.Exists:
+		return n.Property, n.Skipped == 0
+	case *ql.Contains:
+		return n.Property, true
+	}
+	return "", false
+}
+
 // testSkipped evaluates the tests for values that [Matcher.flatten] does not visit.
 func (m *Matcher) testSkipped(e *entity.Entity) {
 	for _, t := range m.condition.skipped {

@@ -333,3 +333,21 @@ func (v searchVisitor) Scalar(path []byte, value *entity.Value) {
 		v.matcher.searchText(w.searches, value.String)
 	}
 }
+
+// WordCounter finds the length of a property's text, as it counts for the rank of a search.
+type WordCounter struct{ matcher Matcher }
+
+// NewWordCounter returns a counter for a case-folded property; see [ql.Search.IgnoresSymbols].
+func NewWordCounter(property string, ignoresSymbols bool) *WordCounter {
+	var b Builder
+	b.Add(&ql.Search{Properties: []string{property}, IgnoresSymbols: ignoresSymbols})
+	c := new(WordCounter)
+	c.matcher.Use(b.Build(""))
+	return c
+}
+
+// Count returns the number that a search adds to the first rank of the entity's tier.
+func (c *WordCounter) Count(e *entity.Entity) (int, error) {
+	c.matcher.SearchIn(e, 1)
+	return min(c.matcher.found[0].count, maxCountedWords), c.matcher.err
+}

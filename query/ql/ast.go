@@ -221,6 +221,8 @@ type Near struct {
 	Property string
 	Vector   entity.Vector
 	At       Position
+	// IsApproximate lets the result omit some of the nearest entities. It has only one page.
+	IsApproximate bool
 }
 
 // Pos implements [Node].

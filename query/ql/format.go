@@ -295,5 +295,9 @@ func (n *Search) appendTo(dst []byte, _ int) []byte {
 }
 
 func (n *Near) appendTo(dst []byte, _ int) []byte {
-	return append(append(append(appendProperty(dst, n.Property), " near '"...), n.Vector.String()...), '\'')
+	dst = append(append(append(appendProperty(dst, n.Property), " near '"...), n.Vector.String()...), '\'')
+	if n.IsApproximate {
+		dst = append(dst, " approximately"...)
+	}
+	return dst
 }

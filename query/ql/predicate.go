@@ -95,7 +95,7 @@ func (p *parser) near(property string, at Position) (Node, error) {
 	if err != nil {
 		return nil, tokenError(operator, fault.IllegalArgument, "has an invalid vector, which "+err.Error())
 	}
-	return &Near{Property: property, Vector: vector, At: at}, nil
+	return &Near{Property: property, Vector: vector, IsApproximate: p.acceptWord("approximately"), At: at}, nil
 }
 
 // list parses the values of "in":
@@ -218,6 +218,12 @@ func (q *Query) Near() (*Near, error) {
 func (q *Query) HasNear() bool {
 	_, count := findNodes[*Near](q.Where)
 	return count > 0
+}
+
+// IsApproximate reports whether the query has a [Near] condition that is approximate.
+func (q *Query) IsApproximate() bool {
+	near, count := findNodes[*Near](q.Where)
+	return count > 0 && near.IsApproximate
 }
 
 // soleFactor returns the condition's only node of a type, which must be a conjunct, or nil.

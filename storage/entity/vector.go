@@ -65,8 +65,10 @@ func (v Vector) Distance(o Vector) float64 {
 }
 
 // dot returns the dot product, whose magnitude is at most 2^26.
-func (v Vector) dot(o Vector) (sum int32) {
-	a, b := v[vectorHeader:], o[vectorHeader:]
+func (v Vector) dot(o Vector) int32 { return dot(v[vectorHeader:], o[vectorHeader:]) }
+
+// portableDot implements [dot] without vector instructions.
+func portableDot(a, b []byte) (sum int32) {
 	product := func(i int) int32 { return int32(int8(a[i])) * int32(int8(b[i])) }
 	for ; len(a) >= 8 && len(b) >= 8; a, b = a[8:], b[8:] { // Unrolling saves a quarter of the time.
 		sum += product(0) + product(1) + product(2) + product(3) + product(4) + product(5) + product(6) + product(7)

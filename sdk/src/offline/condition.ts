@@ -147,8 +147,11 @@ class Parser {
       case 'any':
         return this.element(path)
       case 'contains':
+        this.value()
+        return unknown
       case 'near':
         this.value()
+        this.accept('approximately')
         return unknown
       case 'within':
         this.value()

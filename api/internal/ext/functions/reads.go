@@ -103,6 +103,10 @@ func (tx *transaction) read(_ context.Context, c *collection, in *request) ([]by
 	if err != nil {
 		return nil, err
 	}
+	isRecorded := tx.isMutation() || tx.run.watched != nil
+	if isRecorded && req.Query.IsApproximate() {
+		return nil, query.ErrApproximate()
+	}
 	call := tx.data.Call(c.Type, "GET")
 	read := entities.Read{Request: req}
 	if in.Source == "connections" {
