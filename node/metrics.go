@@ -111,6 +111,7 @@ func (n *Node) collectStorage(out metrics.Scrape) {
 	s := n.store.Metrics()
 	out.Gauge("trellis_disk_bytes", "Disk space used by the log and state databases, in bytes.", float64(s.DiskBytes))
 	out.Gauge("trellis_state_disk_bytes", "Disk space used by the state database, in bytes.", float64(s.StateDiskBytes))
+	out.Gauge("trellis_column_cache_bytes", "Size of the columns that queries have cached, in bytes.", float64(s.SegmentBytes))
 	out.Gauge("trellis_cache_bytes", "Size of the data in the block cache, in bytes.", float64(s.CacheBytes))
 	out.Gauge("trellis_memtable_bytes", "Size of the memtables that have not been flushed yet, in bytes.", float64(s.MemtableBytes))
 	out.Counter("trellis_compactions_total", "Number of compactions in the log and state databases.", float64(s.Compactions))

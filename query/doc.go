@@ -25,10 +25,13 @@
 //  6. Subqueries and joins: subquery.go, subqueryplan.go and join.go.
 //  7. Aggregates: aggregation.go, aggregateplan.go, indexaggregate.go and minmax.go. Their
 //     arithmetic is in decimalsum.go and shortestdecimal.go.
-//  8. Text, locations and vectors: textsearch.go, relevance.go, georings.go and vector.go.
+//  8. Text, locations and vectors: textsearch.go, relevance.go, georings.go, vector.go and
+//     approximate.go.
 //  9. Other sources of entities: edges.go, activitylist.go and direct.go.
 //  10. Live queries: scope.go, scopematcher.go, scopedependency.go, timerules.go and liveresult.go.
-//  11. Diagnostics: explain.go, advice.go, slowlog.go and inefficientqueries.go.
+//  11. Column segments: columnrace.go, columnpage.go, columnranking.go, columnaggregate.go and
+//     package columns.
+//  12. Diagnostics: explain.go, advice.go, slowlog.go and inefficientqueries.go.
 //
 // # Execution
 //

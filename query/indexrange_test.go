@@ -266,3 +266,25 @@ func TestAggregatesAvoidExpensiveRanges(t *testing.T) {
 		}
 	}
 }
+
+// The client compares a Date both as a number and as a string.
+func TestTimeInTwoFormsUsesCompositeRange(t *testing.T) {
+	for _, form := range []string{"%d", `"2027-%04d"`} {
+		k := newFixture(t).notesWithRule("owner = ${user}")
+		k.settings.Plan.Composites = []entity.Composite{{Number: 1, Keys: []entity.CompositeKey{{Property: "owner"}, {Property: "start"}}}}
+		k.w.commit(func(b *storage.Batch) {
+			k.putSettings(b)
+			for i := range 900 {
+				k.add(b, entity.NewID(), 1, 1, fmt.Sprintf(`{"owner":%q,"start":`+form+`}`, searchOwner.User, i))
+			}
+		})
+		q := mustParse(t, "(start >= 800 or start >= '2027-0800' and start < ':') order by start")
+		page, err := k.w.page(&Request{From: k.source(), For: searchOwner, Query: q, Limit: 10})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(page.Rows) != 10 || page.Rows[0].Entity.Seq != 801 || page.Examined > 40 {
+			t.Errorf("form %s: examined %d keys for %d rows", form, page.Examined, len(page.Rows))
+		}
+	}
+}

@@ -2,7 +2,10 @@ package query
 
 import (
 	"bytes"
+	"cmp"
+	"slices"
 
+	"github.com/trellisdb/trellis/query/cond"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
@@ -225,5 +228,41 @@ func (c *catalog) anyOf(list []ql.Node) *term {
 	case 1:
 		return some.parts[0]
 	}
+	if len(list) == 2 {
+		return cmp.Or(c.storedForm(list, some.parts), some)
+	}
 	return some
+}
+
+// storedForm simplifies two alternatives that compare a property with values of different classes,
+// as the client does for a Date. If the index has no value of one class, it returns the term of the
+// other, which can then limit an index range. Otherwise it returns nil.
+//
+// Like [catalog.singleValued], the result depends on all entities, but not on the query's values.
+func (c *catalog) storedForm(list []ql.Node, parts []*term) *term {
+	var compared [2]*ql.Compare
+	for i, n := range list {
+		compared[i], _ = conjunctsOf(n)[0].(*ql.Compare)
+		if compared[i] == nil || cond.IsSystem(compared[i].Property) {
+			return nil
+		}
+	}
+	if compared[0].Property != compared[1].Property || compared[0].Value.Class == compared[1].Value.Class {
+		return nil
+	}
+	s := c.search
+	p := c.property(compared[0].Property)
+	if !p.covered || !p.usable || !p.hasID {
+		return nil
+	}
+	prefix := keys.AppendOrdered(nil, s.view.Partition(), s.req.App, c.storage, p.id)
+	for i, n := range compared {
+		ofClass := keys.AppendValue(slices.Clip(prefix), &n.Value)[:len(prefix)+1]
+		values := s.scan(ofClass, keys.Successor(ofClass))
+		isStored := values.first()
+		if !s.fail(values.close()) && !isStored {
+			return parts[1-i]
+		}
+	}
+	return nil
 }

@@ -11,6 +11,7 @@ type Metrics struct {
 	CacheBytes     int64  // current size of the block cache
 	CacheHits      int64  // block cache hits since the store was opened
 	CacheMisses    int64  // block cache misses since the store was opened
+	SegmentBytes   int    // current size of the cache of segments
 	MemtableBytes  uint64 // current size of all memtables
 	DiskBytes      uint64 // disk usage of all tables and write-ahead logs
 	StateDiskBytes uint64 // part of DiskBytes used by the state DB
@@ -29,6 +30,7 @@ func (s *Store) Metrics() Metrics {
 		CacheBytes:     state.BlockCache.Size, // Both databases share one block cache, so this is the total for both.
 		CacheHits:      state.BlockCache.Hits,
 		CacheMisses:    state.BlockCache.Misses,
+		SegmentBytes:   s.state.SegmentBytes(),
 		MemtableBytes:  state.MemTable.Size + log.MemTable.Size,
 		DiskBytes:      diskUsage(state) + diskUsage(log),
 		StateDiskBytes: diskUsage(state),

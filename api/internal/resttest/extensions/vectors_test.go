@@ -315,3 +315,18 @@ func TestNearOnlyReads(t *testing.T) {
 		r.Fails("DELETE", path, "", 400, "illegal_argument")
 	}
 }
+
+func TestApproximateNearHasOnePage(t *testing.T) {
+	r := apitest.NewRest(t)
+	vector := func(first int) string { return encodeVector(append([]int{first}, slices.Repeat([]int{1}, 127)...)...) }
+	r.OK("POST", "/chunks", fmt.Sprintf(`[{"name":"a","v":%q},{"name":"b","v":%q},{"name":"c","v":%q}]`, vector(100), vector(-100), vector(9)))
+	ql := "?limit=2&ql=" + url.QueryEscape("v near '"+vector(100)+"' approximately")
+	resp := r.OK("GET", "/chunks"+ql, "")
+	found := resp.Entities()
+	if len(found) != 2 || found[0]["name"] != "a" || found[1]["name"] != "c" {
+		t.Errorf("got %s, want a and c", resp.Body)
+	}
+	wantContains(t, resp, `"cursor"`, false)
+	r.Fails("GET", "/chunks/_changes"+ql, "", 400, "illegal_argument")
+	r.Fails("DELETE", "/chunks"+ql, "", 400, "illegal_argument")
+}

@@ -257,5 +257,9 @@ func TestNearInFunctions(t *testing.T) {
 	for _, function := range []string{"read", "write", "act"} {
 		s.Returns(`["a 0","b 1"]`, s.Eval(function, nearest))
 	}
+	approximate := "try { " + strings.Replace(nearest, "`.take", " approximately`.take", 1) + " } catch (e) { return /exact result/.test(e.message) }"
+	for function, want := range map[string]string{"read": `["a 0","b 1"]`, "write": "true", "act": `["a 0","b 1"]`} {
+		s.Returns(want, s.Eval(function, approximate))
+	}
 	s.Returns(`["c 0","b 1"]`, s.Eval("write", "await c('chunks').delete('a'); await c('chunks').update('c', {v: vector([0.1, 0])});"+nearest))
 }
