@@ -9,10 +9,6 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// maxCombinations is the maximum number of combinations of codes whose groups a [columnAggregator]
-// remembers for one block.
-const maxCombinations = 1 << 14
-
 // columnAggregator computes an aggregate from column segments. It loads only the entities that have
 // several values or an exception, that spell a group, or that have a minimum or maximum.
 type columnAggregator struct {
@@ -20,16 +16,33 @@ type columnAggregator struct {
 	*Aggregation
 	columns []int // by output; unused for a count
 
-	// slots is indexed by a combination of the block's codes for the grouping outputs, and holds the
-	// groups that have been looked up.
-	slots    []*columnGroup
-	byGroup  map[*group]*columnGroup
-	previous *columnGroup // result of the last lookup
+	// A group's key combines the numbers of its cells.
+	numberings [ql.MaxGrouping]cellNumbering
+	byKey      map[uint64]*columnGroup
+	recent     [1 << recentGroupBits]*columnGroup // by a hash of the key
+
+	// These fields have an element for each match of the current block.
+	keys    []uint64
+	targets []*columnGroup
+}
+
+const (
+	recentGroupBits = 11
+	cellNumberBits  = 64 / ql.MaxGrouping
+)
+
+// cellNumbering numbers the distinct cells of a grouping output, starting with 1.
+type cellNumbering struct {
+	cells    []cell
+	byValue  map[entity.Value]uint32
+	byPeriod map[int64]uint32 // a faster index for the starts of periods
+	byCode   []uint32         // for the current block; 0 if the code has not occurred
 }
 
 // columnGroup is a group with the candidates for its minimums and maximums.
 type columnGroup struct {
 	*group
+	key      uint64
 	extremes []extreme // by computed output
 }
 
@@ -42,7 +55,7 @@ type extreme struct {
 func (p *columnPlan) planAggregate() func() {
 	p.aggregation = p.search.newAggregation()
 	p.search.meter.limit = unlimited
-	c := &columnAggregator{columnPlan: p, Aggregation: p.aggregation, byGroup: map[*group]*columnGroup{}}
+	c := &columnAggregator{columnPlan: p, Aggregation: p.aggregation, byKey: map[uint64]*columnGroup{}}
 	for _, o := range c.spec.Outputs {
 		column := 0
 		if o.Func != ql.Count {
@@ -58,6 +71,12 @@ func (p *columnPlan) planAggregate() func() {
 
 func (c *columnAggregator) aggregate() {
 	s := c.search
+	for k, output := range c.grouping {
+		c.numberings[k] = cellNumbering{byValue: map[entity.Value]uint32{}, byPeriod: map[int64]uint32{}}
+		if c.spec.Outputs[output].Func != ql.Value {
+			c.periods[output].memo = new(periodMemo)
+		}
+	}
 	for number := c.blocks - 1; number >= 0; number-- {
 		b := c.filter(number)
 		if b == nil {
@@ -75,8 +94,11 @@ func (c *columnAggregator) aggregate() {
 			}
 		}
 	}
-	for _, g := range c.byGroup {
+	for _, g := range c.byKey {
 		c.finish(g)
+	}
+	for _, output := range c.grouping { // A live query keeps the aggregation.
+		c.periods[output].memo = nil
 	}
 }
 
@@ -85,35 +107,32 @@ func (c *columnAggregator) addMatches(b *columns.Block) error {
 	if len(c.grouping)+len(c.computed) == 0 {
 		return c.addTotals(nil, &groupTotals{count: count})
 	}
-	var grouped [ql.MaxGrouping]*columns.Segment
-	combinations := 1
+	positions := c.listMatches()
+	slices.Reverse(positions)
+	c.keys = slices.Grow(c.keys[:0], len(positions))[:len(positions)]
+	clear(c.keys)
 	for k, output := range c.grouping {
-		grouped[k] = b.Segments[c.columns[output]]
-		combinations *= grouped[k].CodeLimit()
+		if err := c.extendKeys(&c.numberings[k], output, b.Segments[c.columns[output]], positions); err != nil {
+			return err
+		}
 	}
-	c.slots = slices.Grow(c.slots[:0], min(combinations, maxCombinations))[:min(combinations, maxCombinations)]
-	clear(c.slots)
-	for _, position := range slices.Backward(c.listMatches()) {
-		slot := 0
-		for _, segment := range grouped[:len(c.grouping)] {
-			slot = slot*segment.CodeLimit() + int(segment.Codes[position])
-		}
-		var g *columnGroup
-		if slot < len(c.slots) {
-			g = c.slots[slot]
-		}
-		if g == nil {
-			var err error
-			if g, err = c.lookUp(grouped[:len(c.grouping)], position); err != nil {
+	c.targets = c.targets[:0]
+	for i, key := range c.keys {
+		recent := &c.recent[key*0x9e3779b97f4a7c15>>(64-recentGroupBits)]
+		if *recent == nil || (*recent).key != key {
+			g, err := c.lookUp(key, b.Seq(positions[i]))
+			if err != nil {
 				return err
 			}
-			g.newest = max(g.newest, uint64(b.Seq(position)))
-			if slot < len(c.slots) {
-				c.slots[slot] = g
-			}
+			*recent = g
 		}
-		g.count++
-		if err := c.accumulateAt(g, b, position); err != nil {
+		(*recent).count++
+		c.targets = append(c.targets, *recent)
+	}
+	for i, output := range c.computed {
+		if f := c.spec.Outputs[output].Func; f == ql.Min || f == ql.Max {
+			c.findExtremes(i, b, positions)
+		} else if err := c.addSums(i, b, positions); err != nil {
 			return err
 		}
 	}
@@ -121,62 +140,98 @@ func (c *columnAggregator) addMatches(b *columns.Block) error {
 	return c.spend(count)
 }
 
-// lookUp returns the group of the entity at a position.
-func (c *columnAggregator) lookUp(grouped []*columns.Segment, position uint16) (*columnGroup, error) {
-	var buffer [ql.MaxGrouping]cell
-	cells := buffer[:len(grouped)]
-	for k, segment := range grouped {
-		output := c.grouping[k]
-		value := segment.Value(segment.Codes[position])
-		if f := c.spec.Outputs[output].Func; f == ql.Value {
-			cells[k].Value = value
-		} else if start, ok := c.periods[output].start(&value); ok {
-			cells[k] = numberCell(entity.Int(start))
+// extendKeys adds the numbers of an output's cells to c.keys.
+func (c *columnAggregator) extendKeys(n *cellNumbering, output int, segment *columns.Segment, positions []uint16) (err error) {
+	n.byCode = slices.Grow(n.byCode[:0], segment.CodeLimit())[:segment.CodeLimit()]
+	clear(n.byCode)
+	for i, position := range positions {
+		code := segment.Codes[position]
+		if n.byCode[code] == 0 {
+			value := segment.Value(code)
+			if n.byCode[code], err = c.cellNumber(n, output, &value); err != nil {
+				return err
+			}
 		}
+		c.keys[i] = c.keys[i]<<cellNumberBits | uint64(n.byCode[code])
 	}
-	if c.previous != nil && slices.EqualFunc(cells, c.previous.cells, func(x, y cell) bool { return x.Value == y.Value }) {
-		return c.previous, nil
+	return nil
+}
+
+// cellNumber returns the number of the cell that an output has for a value.
+func (c *columnAggregator) cellNumber(n *cellNumbering, output int, value *entity.Value) (number uint32, err error) {
+	if c.spec.Outputs[output].Func != ql.Value {
+		if start, ok := c.periods[output].start(value); ok {
+			if number = n.byPeriod[start]; number == 0 {
+				number, err = c.addCell(n, numberCell(entity.Int(start)))
+				n.byPeriod[start] = number
+			}
+			return number, err
+		}
+		*value = entity.Value{}
+	}
+	if number = n.byValue[*value]; number == 0 {
+		value.String = strings.Clone(value.String)
+		number, err = c.addCell(n, cell{Value: *value})
+		n.byValue[*value] = number
+	}
+	return number, err
+}
+
+func (c *columnAggregator) addCell(n *cellNumbering, added cell) (uint32, error) {
+	if len(n.cells) >= min(c.maxGroups, 1<<cellNumberBits-1) {
+		return 0, errTooManyGroups(c.maxGroups)
+	}
+	n.cells = append(n.cells, added)
+	return uint32(len(n.cells)), c.meter.retain(3*cellSize + len(added.String)) // #nosec G115 -- see above
+}
+
+// lookUp returns the group that has a key. It must be called for the newest match of each group.
+func (c *columnAggregator) lookUp(key uint64, seq entity.Seq) (*columnGroup, error) {
+	if g := c.byKey[key]; g != nil {
+		return g, nil
+	}
+	cells := make([]cell, len(c.grouping))
+	for k := range cells {
+		number := key >> (cellNumberBits * (len(cells) - 1 - k)) % (1 << cellNumberBits)
+		cells[k] = c.numberings[k].cells[number-1]
 	}
 	found, err := c.groupOf(cells)
 	if err != nil {
 		return nil, err
 	}
-	c.previous = c.byGroup[found]
-	if c.previous != nil {
-		return c.previous, nil
-	}
-	c.previous = &columnGroup{group: found, extremes: make([]extreme, len(c.computed))}
-	c.byGroup[found] = c.previous
-	return c.previous, c.meter.retain(cellSize + (cellSize+columns.MaxText)*len(c.computed))
+	found.newest = max(found.newest, uint64(seq))
+	g := &columnGroup{group: found, key: key, extremes: make([]extreme, len(c.computed))}
+	c.byKey[key] = g
+	return g, c.meter.retain(cellSize + (cellSize+columns.MaxText)*len(c.computed))
 }
 
-// accumulateAt adds the values of the entity at a position to the computed outputs of its group.
-func (c *columnAggregator) accumulateAt(g *columnGroup, b *columns.Block, position uint16) error {
-	for i, output := range c.computed {
-		segment := b.Segments[c.columns[output]]
-		value := cell{Value: segment.Value(segment.Codes[position])}
-		f := c.spec.Outputs[output].Func
-		if f == ql.Min || f == ql.Max {
-			if best := &g.extremes[i]; value.compare(&best.value, f == ql.Max) < 0 {
-				value.String = strings.Clone(value.String)
-				*best = extreme{value, b.Seq(position)}
-			}
-			continue
-		}
-		if value.Class != entity.NumberClass {
-			continue
-		}
-		sum := &g.accumulators[i].sum
-		before := cap(sum.far)
-		sum.add(value.Number)
-		if cap(sum.far) == before {
-			continue
-		}
-		if err := c.retain(sumBlockSize*(cap(sum.far)-before), 0); err != nil {
-			return err
+// addSums adds the numbers of the matches to one accumulator of their groups.
+func (c *columnAggregator) addSums(accumulator int, b *columns.Block, positions []uint16) error {
+	segment := b.Segments[c.columns[c.computed[accumulator]]]
+	growth := 0
+	for i, position := range positions {
+		if n, ok := segment.Number(segment.Codes[position]); ok {
+			sum := &c.targets[i].accumulators[accumulator].sum
+			growth -= cap(sum.far)
+			sum.add(n)
+			growth += cap(sum.far)
 		}
 	}
-	return nil
+	return c.retain(sumBlockSize*growth, 0)
+}
+
+// findExtremes is like addSums for a minimum or a maximum.
+func (c *columnAggregator) findExtremes(accumulator int, b *columns.Block, positions []uint16) {
+	output := c.computed[accumulator]
+	segment := b.Segments[c.columns[output]]
+	isMax := c.spec.Outputs[output].Func == ql.Max
+	for i, position := range positions {
+		value := cell{Value: segment.Value(segment.Codes[position])}
+		if best := &c.targets[i].extremes[accumulator]; value.compare(&best.value, isMax) < 0 {
+			value.String = strings.Clone(value.String)
+			*best = extreme{value, b.Seq(position)}
+		}
+	}
 }
 
 // finish loads the entities that spell the cells of a group and its minimums and maximums.

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query/columns"
@@ -134,9 +135,10 @@ func (p *columnPlan) eachBlock(needed []int, offerMatches func(b *columns.Block,
 // columnSorter computes sort positions from segments.
 type columnSorter struct {
 	*columnPlan
-	columns  []int // for each sort key, followed by the revisions if a key needs them
-	values   []entity.Value
-	rejected []bool // by code of the first key: whether its value sorts after the page
+	columns []int // for each sort key, followed by the revisions if a key needs them
+	values  []entity.Value
+	// cutoff is a value of the first key that sorts after the page, or zero if none is known.
+	cutoff entity.Value
 }
 
 func (p *columnPlan) planSorting() func() {
@@ -159,27 +161,41 @@ func (p *columnPlan) planSorting() func() {
 func (c *columnSorter) offerMatches(b *columns.Block, positions []uint16) {
 	s := c.search
 	first := b.Segments[c.columns[0]]
-	c.rejected = slices.Grow(c.rejected[:0], first.CodeLimit())[:first.CodeLimit()]
-	clear(c.rejected)
+	key := &s.order.keys[0]
 	for _, position := range slices.Backward(positions) {
 		code := first.Codes[position]
-		if c.rejected[code] {
+		isSingle := !first.Lists().Has(int(position))
+		if isSingle && c.isCutOff(first, code, key.desc) {
 			continue
-		}
-		if s.fail(c.matcher.Err()) {
-			return
 		}
 		e := c.read(b, position)
 		s.pos = c.matcher.appendPosition(s.pos[:0], &e, e.Seq)
-		if c.best.wants(s.pos) {
+		switch {
+		case s.fail(c.matcher.Err()):
+			return
+		case c.best.wants(s.pos):
 			c.offer(e.Seq)
-		} else if c.best.full() {
-			value := s.pos[:keys.ValueEnd(s.pos, s.order.keys[0].desc)]
+		case c.best.full() && isSingle && key.kind != byCollation:
+			value := s.pos[:keys.ValueEnd(s.pos, key.desc)]
 			worst := c.best.items[0].pos
-			c.rejected[code] = bytes.Compare(value, worst[:min(len(value), len(worst))]) > 0
+			if bytes.Compare(value, worst[:min(len(value), len(worst))]) > 0 {
+				c.cutoff = first.Value(code)
+			}
 		}
 	}
-	s.fail(c.matcher.Err())
+}
+
+// isCutOff reports whether the value of a code sorts with c.cutoff or after it.
+func (c *columnSorter) isCutOff(segment *columns.Segment, code columns.Code, descending bool) bool {
+	var order int
+	if n, ok := segment.Number(code); ok && c.cutoff.Class == entity.NumberClass {
+		order = n.Compare(c.cutoff.Number)
+	} else if value := segment.Value(code); value.Class == entity.StringClass && c.cutoff.Class == value.Class {
+		order = strings.Compare(value.String, c.cutoff.String)
+	} else {
+		return value.Class != 0 && value == c.cutoff
+	}
+	return order == 0 || (order < 0) == descending
 }
 
 // read gives the matcher the sort values of an entity. It returns the entity's times and numbers,

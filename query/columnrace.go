@@ -19,17 +19,17 @@ import (
 
 // Effort is measured in steps of a storage iterator.
 const (
-	loadEffort     = 8   // effort of loading and evaluating a small entity
+	loadEffort     = 12  // effort of loading and evaluating a small entity
 	bytesPerEffort = 256 // size of the JSON that takes one more step
 
 	// The ordinary plans have a head start, which has a part for the query, for each entity of the
 	// page, and for each block. It also covers the passes over warm segments.
-	queryHeadStart, rowHeadStart, blockHeadStart = 64, 12, 2
+	queryHeadStart, rowHeadStart, blockHeadStart = 64, 16, 2
 	entitiesPerPassEffort                        = 1024
 
 	buildPrice     = 2  // credit for each step of building a segment
 	updatePrice    = 2  // credit for reading a changed entity
-	undecidedPrice = 32 // credit for loading an entity that has an exception
+	undecidedPrice = 48 // credit for loading an entity that has an exception
 	matchesPerStep = 16 // number of matches whose sorting or aggregation takes one step
 
 	// columnMemory is the working memory of one column, in bytes, excluding the cached segments.
@@ -261,10 +261,10 @@ func (p *columnPlan) pay(credit int) error {
 
 // Scan implements [columns.Source]. It pays for an average block in advance, because an incomplete
 // segment is of no use.
-func (p *columnPlan) Scan(first, last entity.Seq, columns int, visit func(*entity.Entity)) error {
+func (p *columnPlan) Scan(first, last entity.Seq, passes int, visit func(*entity.Entity)) error {
 	s := p.search
-	price := func(bytes int) int { return buildPrice*(2+columns/2+2*bytes/bytesPerEffort) - 1 }
-	prepaid := price(p.race.bytes/max(p.race.loads, 1)) * p.entities / p.blocks
+	price := func(bytes int) int { return buildPrice*(2+passes*(2+2*bytes/bytesPerEffort)) - 1 }
+	prepaid := price((p.race.bytes+bytesPerEffort)/(p.race.loads+1)) * p.entities / p.blocks
 	s.fail(p.pay(prepaid + p.entities/p.blocks))
 	p.paid += p.entities / p.blocks // Each entity is also an examined key.
 	id := s.storageOf(s.req.From.ID)

@@ -124,7 +124,8 @@ func (r *columnRanker) rankBlock(number, tier int, candidates *rankset.Superset)
 		if rank < next {
 			continue
 		}
-		relevance := float64(tier*cond.RanksPerTier) + lengths.Value(lengths.Codes[position]).Number.Float
+		length, _ := lengths.Number(lengths.Codes[position]) // An exception counts as 0.
+		relevance := float64(tier*cond.RanksPerTier) + length.Float
 		if relevance > worst || (relevance == worst && rank > worstRank) {
 			continue
 		}

@@ -13,6 +13,42 @@ import (
 type periods struct {
 	kind ql.Func
 	zone *time.Location
+	memo *periodMemo // may be nil
+}
+
+const secondsPerDay = 24 * 60 * 60
+
+// periodMemo holds recent results, because consulting a time zone is slow.
+type periodMemo struct {
+	spans [256]zoneSpan // by Unix time, in steps of 48 days
+	days  [2048]dayStart
+}
+
+// zoneSpan is an interval of Unix times in which a zone has one offset.
+type zoneSpan struct{ from, until, offset int64 }
+
+// dayStart is the start of the period that contains a local day.
+type dayStart struct {
+	day, start int64
+	isSet      bool
+}
+
+// localTime returns the number of seconds that a clock in the zone shows since 1970.
+func (m *periodMemo) localTime(t time.Time) int64 {
+	unix := t.Unix()
+	span := &m.spans[uint8(unix>>22)] // #nosec G115 -- any index will do
+	if unix < span.from || unix >= span.until {
+		from, until := t.ZoneBounds()
+		_, offset := t.Zone()
+		*span = zoneSpan{math.MinInt64, math.MaxInt64, int64(offset)}
+		if !from.IsZero() {
+			span.from = from.Unix()
+		}
+		if !until.IsZero() {
+			span.until = until.Unix()
+		}
+	}
+	return unix + span.offset
 }
 
 // start returns the start of the period that contains a time, in Unix milliseconds. The value is a
@@ -30,8 +66,22 @@ func (p *periods) start(value *entity.Value) (int64, bool) {
 		return 0, false
 	}
 	t = t.In(p.zone)
+	if p.memo == nil || p.kind == ql.Hour {
+		return p.startOf(t), true
+	}
+	local := p.memo.localTime(t)
+	day := local/secondsPerDay - int64(bit(local%secondsPerDay < 0))
+	known := &p.memo.days[day&int64(len(p.memo.days)-1)]
+	if !known.isSet || known.day != day {
+		*known = dayStart{day, p.startOf(t), true}
+	}
+	return known.start, true
+}
+
+// startOf implements [periods.start] for a time in p.zone.
+func (p *periods) startOf(t time.Time) int64 {
 	if p.kind == ql.Hour {
-		return (t.Unix() - int64(60*t.Minute()+t.Second())) * 1000, true
+		return (t.Unix() - int64(60*t.Minute()+t.Second())) * 1000
 	}
 	year, month, day := t.Date()
 	switch p.kind {
@@ -42,5 +92,5 @@ func (p *periods) start(value *entity.Value) (int64, bool) {
 	case ql.Year:
 		month, day = time.January, 1
 	}
-	return isotime.InZone(time.Date(year, month, day, 0, 0, 0, 0, time.UTC), p.zone).UnixMilli(), true
+	return isotime.InZone(time.Date(year, month, day, 0, 0, 0, 0, time.UTC), p.zone).UnixMilli()
 }

@@ -142,6 +142,17 @@ func (r *reader) use(contents []*content) {
 	}
 }
 
+// passes returns the number of times that read parses an entity.
+func (r *reader) passes() int {
+	n := min(len(r.stored), 1)
+	for _, c := range r.derived {
+		if c.column.Kind != Values && c.column.Kind != Revisions {
+			n++
+		}
+	}
+	return n
+}
+
 // read fills the contents. They are valid until the next call. A large or malformed entity is an
 // exception in every column.
 func (r *reader) read(e *entity.Entity) {

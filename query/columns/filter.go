@@ -145,6 +145,12 @@ func (c *compiler) compileList(list []ql.Node, join func(...ql.Node) ql.Node) (p
 	return parts
 }
 
+// columnTest is a condition on one column.
+type columnTest struct {
+	cond.Matcher
+	intervals *intervals // may be nil
+}
+
 func (c *compiler) compileTest(n ql.Node, property string) part {
 	c.tests++
 	if c.tests > maxTests {
@@ -152,7 +158,7 @@ func (c *compiler) compileTest(n ql.Node, property string) part {
 	}
 	b := cond.Builder{Plan: c.plan}
 	b.Add(n)
-	m := &cond.Matcher{Meter: c.meter}
+	m := &columnTest{Matcher: cond.Matcher{Meter: c.meter}, intervals: newIntervals(n)}
 	m.Use(b.Build(""))
 	column := c.table.Add(Column{Values, property})
 	f := c.Filter
@@ -160,7 +166,7 @@ func (c *compiler) compileTest(n ql.Node, property string) part {
 }
 
 // test implements a [part] for a condition on one column.
-func (f *Filter) test(m *cond.Matcher, s *Segment, positions *Bitmap, positive bool) {
+func (f *Filter) test(m *columnTest, s *Segment, positions *Bitmap, positive bool) {
 	f.results = slices.Grow(f.results[:0], s.CodeLimit())[:s.CodeLimit()]
 	results := f.results
 	clear(results)
@@ -183,17 +189,24 @@ func (f *Filter) test(m *cond.Matcher, s *Segment, positions *Bitmap, positive b
 	}
 }
 
-func (f *Filter) evaluate(m *cond.Matcher, s *Segment, code Code) byte {
+func (f *Filter) evaluate(m *columnTest, s *Segment, code Code) byte {
+	known := m.intervals.result(s, code)
+	if known != nil && *known != 0 {
+		return *known
+	}
 	if f.err != nil {
 		return isFalse
 	}
 	f.values = s.AppendValues(f.values[:0], code)
-	matches := m.MatchesValues(f.values)
-	f.err = m.Err()
-	if matches {
-		return isTrue
+	result := byte(isFalse)
+	if m.MatchesValues(f.values) {
+		result = isTrue
 	}
-	return isFalse
+	f.err = m.Err()
+	if known != nil {
+		*known = result
+	}
+	return result
 }
 
 func constant(value bool) part {

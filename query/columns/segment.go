@@ -75,6 +75,12 @@ func (s *Segment) Value(code Code) entity.Value {
 	}
 }
 
+// Number returns the first value of a code, and reports whether it is a number.
+func (s *Segment) Number(code Code) (entity.Number, bool) {
+	e := &s.entries[code]
+	return entity.Number{Float: math.Float64frombits(e.bits), Rest: e.rest}, e.class == entity.NumberClass
+}
+
 // Bytes returns the value of a code in a column that has only strings. The caller must not modify
 // the result.
 func (s *Segment) Bytes(code Code) []byte {

@@ -14,8 +14,8 @@ var ErrNoRoom = errors.New("columns: cache has no room for the segments")
 // Source reads the entities of a table's view.
 type Source interface {
 	// Scan calls visit for each entity with a sequence number from first to last, newest first. The
-	// argument columns is the number of columns that visit reads.
-	Scan(first, last entity.Seq, columns int, visit func(*entity.Entity)) error
+	// argument passes is the number of times that visit parses an entity.
+	Scan(first, last entity.Seq, passes int, visit func(*entity.Entity)) error
 	// Get reads one entity, which is valid until the next call.
 	Get(seq entity.Seq) (e entity.Entity, found bool, err error)
 }
@@ -124,7 +124,7 @@ func (t *Table) edit(cache *storage.Segments, number int, columns []int, change 
 
 func (t *Table) build(source Source, columns []int) error {
 	first := t.block.first
-	return source.Scan(first, first+storage.BlockRows-1, len(columns), func(e *entity.Entity) { t.set(columns, e) })
+	return source.Scan(first, first+storage.BlockRows-1, t.reader.passes(), func(e *entity.Entity) { t.set(columns, e) })
 }
 
 func (t *Table) update(source Source, columns []int) error {
