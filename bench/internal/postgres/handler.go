@@ -38,7 +38,7 @@ const (
 // If secret is not empty, the statements run as [UserRole], so that row-level security applies. A
 // request then has either a token from [NewToken], which sets [CurrentUser], or no token.
 func Serve(ctx context.Context, dir, sql, secret string, out io.Writer) error {
-	h := handler{pool: make(chan *pgconn.PgConn, poolSize), secret: secret}
+	h := handler{pool: newPool(), secret: secret}
 	for range poolSize {
 		conn, err := connect(ctx, dir)
 		if err != nil {
@@ -48,7 +48,7 @@ func Serve(ctx context.Context, dir, sql, secret string, out io.Writer) error {
 		if err := h.prepare(ctx, conn, sql); err != nil {
 			return err
 		}
-		h.pool <- conn
+		h.pool.put(conn)
 	}
 	srv := &fasthttp.Server{Handler: h.serve}
 	l, err := net.Listen("tcp4", "127.0.0.1:0")
@@ -63,7 +63,7 @@ func Serve(ctx context.Context, dir, sql, secret string, out io.Writer) error {
 }
 
 type handler struct {
-	pool   chan *pgconn.PgConn
+	pool   *pool
 	secret string // signs the tokens; empty if requests are not authenticated
 }
 
@@ -113,8 +113,8 @@ func (h handler) execute(c *fasthttp.RequestCtx) error {
 	if h.secret != "" {
 		return h.executeAsUser(c, statement, params)
 	}
-	conn := <-h.pool
-	defer func() { h.pool <- conn }()
+	conn := h.pool.get()
+	defer h.pool.put(conn)
 	return respond(c, conn.ExecPrepared(context.Background(), statement, params, nil, nil))
 }
 
@@ -127,8 +127,8 @@ func (h handler) executeAsUser(c *fasthttp.RequestCtx, statement string, params 
 	var batch pgconn.Batch
 	batch.ExecPrepared(setUserName, [][]byte{[]byte(user)}, nil, nil)
 	batch.ExecPrepared(statement, params, nil, nil)
-	conn := <-h.pool
-	defer func() { h.pool <- conn }()
+	conn := h.pool.get()
+	defer h.pool.put(conn)
 	results := conn.ExecBatch(context.Background(), &batch)
 	if results.NextResult() {
 		_, err = results.ResultReader().Close()

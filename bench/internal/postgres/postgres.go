@@ -143,10 +143,14 @@ func (s *Server) Load(ctx context.Context, table, script string, rows io.Reader)
 // Prewarm reads a table into the shared buffers. A sequential scan does not keep a table there if
 // it is larger than a quarter of them.
 func (s *Server) Prewarm(ctx context.Context, table string) error {
+	return s.Exec(ctx, "create extension if not exists pg_prewarm; select pg_prewarm('"+table+"')")
+}
+
+// Exec runs a script on a new connection, and discards its results.
+func (s *Server) Exec(ctx context.Context, script string) error {
 	conn, err := connect(ctx, s.Dir)
 	if err != nil {
 		return err
 	}
-	err = conn.Exec(ctx, "create extension if not exists pg_prewarm; select pg_prewarm('"+table+"')").Close()
-	return errors.Join(err, conn.Close(ctx))
+	return errors.Join(conn.Exec(ctx, script).Close(), conn.Close(ctx))
 }

@@ -124,7 +124,7 @@ func findValue(text []byte, name string) float64 {
 // have exited.
 func TreeCPUTime(pid int) time.Duration {
 	children := map[string][]string{}
-	ticks := map[string]int{}
+	used := map[string][4]time.Duration{}          // utime, stime, cutime and cstime
 	files, _ := filepath.Glob("/proc/[0-9]*/stat") // The pattern is valid.
 	for _, file := range files {
 		stat, err := os.ReadFile(file)
@@ -138,16 +138,20 @@ func TreeCPUTime(pid int) time.Duration {
 		id := filepath.Base(filepath.Dir(file))
 		parent := fields[1]
 		children[parent] = append(children[parent], id)
-		for _, f := range fields[11:15] { // utime, stime, cutime and cstime
-			n, _ := strconv.Atoi(f)
-			ticks[id] += n
+		var times [4]time.Duration
+		for i := range times {
+			n, _ := strconv.Atoi(fields[11+i])
+			times[i] = time.Duration(n) * time.Second / ticksPerSecond
 		}
+		used[id] = times
 	}
-	total := 0
+	var total time.Duration
 	for queue := []string{strconv.Itoa(pid)}; len(queue) > 0; queue = append(queue[1:], children[queue[0]]...) {
-		total += ticks[queue[0]]
+		times := used[queue[0]]
+		id, _ := strconv.Atoi(queue[0])
+		total += max(times[0]+times[1], threadCPUTime(id)) + times[2] + times[3]
 	}
-	return time.Duration(total) * time.Second / ticksPerSecond
+	return total
 }
 
 // SelfCPUTime returns the CPU time that the current process has used.
