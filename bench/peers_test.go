@@ -14,9 +14,11 @@ import (
 
 // peerWorkloads lists the workloads of each data set.
 var peerWorkloads = map[string]string{
-	"items":     "get query page update create mixed",
-	"owned":     "user-get user-query user-page user-update user-create user-mixed",
-	"issues":    "null max week offset search-letter search-word order count team-list team-sorted",
+	"items":  "get query page update create mixed",
+	"owned":  "user-get user-query user-page user-update user-create user-mixed",
+	"issues": "null max week offset search-letter search-word order count team-list team-sorted",
+	"tickets": "ticket-count sum-by-status avg-by-agent sum-by-month sum-of-month filtered-page search-common search-two-words " +
+		"search-two-letters search-rare small-sum small-page decimal-sum two-groups or-not-count or-not-page",
 	"documents": "update-text",
 	"blog":      "feed-few feed-many action",
 	"chat":      "room-few room-many post-few post-many live-post live-join",
@@ -43,7 +45,7 @@ func TestPeersReturnCorrectResultsAndReuseData(t *testing.T) {
 		t.Fatal(err)
 	}
 	entities := testscale.Pick("1001", "10001")
-	allSets := []string{"items", "owned", "issues", "documents", "blog", "chat", "records"}
+	allSets := []string{"items", "owned", "issues", "tickets", "documents", "blog", "chat", "records"}
 	args := []string{"peers", "--server", binary, "--data-dir", dir, "--ready", "5m", "--entities", entities,
 		"--rounds", "1", "--connections", "1", "--operations", "3", "--duration", "0", "--warm-up", "0", "--settle", "0"}
 	wantInReport := []string{"- Trellis: trellis ", "s of CPU time; arrays of 250"}
@@ -52,7 +54,7 @@ func TestPeersReturnCorrectResultsAndReuseData(t *testing.T) {
 		wantInReport = append(wantInReport, "fsync=on, synchronous_commit=on", "| mixed | 1 | PostgreSQL, 4 indexes |",
 			"| mixed | 1 | PostgreSQL, equal indexing |", "| user-mixed | 1 | PostgreSQL, row-level security |")
 	}
-	firstArgs := append(slices.Clone(args), "--workloads", strings.Join(allSets, ","))
+	firstArgs := append(slices.Clone(args), "--workloads", strings.Join(allSets, ","), "--writes", "1000")
 	if found, _ := exec.LookPath("pocketbase"); found != "" {
 		firstArgs = append(firstArgs, "--pocketbase", found)
 		wantInReport = append(wantInReport, "journal_mode=wal, synchronous=", "| user-mixed | 1 | PocketBase |")

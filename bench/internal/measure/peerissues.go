@@ -54,10 +54,11 @@ var (
 
 // issueTracker is an application whose user is a member of the first of several teams.
 type issueTracker struct {
-	admin client.Application
-	user  client.Target
-	teams []storedEntity
-	words *data.Zipf
+	admin  client.Application
+	user   client.Target
+	userID string
+	teams  []storedEntity
+	words  *data.Zipf
 }
 
 type issue struct {
@@ -90,11 +91,12 @@ func (b *peerBench) openTracker(ctx context.Context) (t issueTracker, err error)
 	if t.words, err = data.NewZipf(data.Vocabulary, data.Theta); err != nil {
 		return t, err
 	}
-	user, _, err := harness.SignInAs(ctx, t.admin, "user")
+	user, id, err := harness.SignInAs(ctx, t.admin, "user")
 	if err != nil {
 		return t, err
 	}
 	t.user = user.Target
+	t.userID = id
 	b.tracker = &t
 	return t, nil
 }

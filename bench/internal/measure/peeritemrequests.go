@@ -188,7 +188,7 @@ func (d *itemData) workloads(prefix string, systems []*itemSystem) (map[string]p
 	for name, requests := range d.requests(systems[0]) {
 		w := peerWorkload{trellis: requests}
 		for _, s := range systems[1:] {
-			w.peers = append(w.peers, peerSide{s.peerServer, d.requests(s)[name]})
+			w.peers = append(w.peers, peerSide{peerServer: s.peerServer, requests: d.requests(s)[name]})
 		}
 		workloads[prefix+name] = w
 	}

@@ -39,6 +39,7 @@ var peerSets = []struct {
 	{"items", itemWorkloads, (*peerBench).openItems},
 	{"owned", ownedWorkloads, (*peerBench).openOwned},
 	{"issues", []string{"null", "max", "week", "offset", "search-letter", "search-word", "order", "count", "team-list", "team-sorted"}, (*peerBench).openIssues},
+	{"tickets", ticketWorkloads, (*peerBench).openTickets},
 	{"documents", []string{"update-text"}, (*peerBench).openDocuments},
 	{"blog", []string{"feed-few", "feed-many", "action"}, (*peerBench).openBlog},
 	{"chat", []string{"room-few", "room-many", "post-few", "post-many", "live-post", "live-join"}, (*peerBench).openChat},
@@ -59,6 +60,7 @@ type peerBench struct {
 	entities, rounds int
 	workloads        []string
 	settle           time.Duration
+	writes           float64
 
 	postgres   *postgres.Server   // nil without --postgres
 	pocketBase *pocketbase.Server // nil without --pocketbase
@@ -68,6 +70,7 @@ type peerBench struct {
 	// a password.
 	tracker   *issueTracker
 	community *community
+	helpdesk  *helpdesk
 }
 
 // peerWorkload is a workload of Trellis and its baseline. The baseline requests go to PostgreSQL if
@@ -76,8 +79,10 @@ type peerWorkload struct {
 	trellis, baseline peerRequests
 	peers             []peerSide // baselines on servers that are already running
 	sql               string
-	description       string  // describes a baseline that is not PostgreSQL
-	rate              float64 // requests per second; 0 for a closed loop
+	description       string      // describes a baseline that is not PostgreSQL
+	rate              float64     // requests per second; 0 for a closed loop
+	excludesHandler   bool        // whether the CPU time of PostgreSQL omits that of its HTTP handler
+	changes           peerChanges // requests for --writes, if the workload supports it
 	// around, if not nil, prepares each measurement, calls measure and cleans up.
 	around func(ctx context.Context, isBaseline bool, measure func() error) error
 }
@@ -92,6 +97,7 @@ type peerServer struct {
 type peerSide struct {
 	peerServer
 	requests peerRequests
+	changes  peerRequests // nil if the workload does not support --writes
 }
 
 // peerRequests returns a request and the expected response. Its argument previous is the last
@@ -99,13 +105,18 @@ type peerSide struct {
 type peerRequests func(rng *rand.Rand, previous []byte) ([]byte, expectedValues)
 
 func (b *peerBench) Flags(f *pflag.FlagSet) {
+	var sets []string
+	for _, set := range peerSets {
+		sets = append(sets, set.name)
+	}
 	b.measureFlags(f, 3*time.Second, time.Second, 64)
 	f.StringVar(&b.postgresBin, "postgres", "", "directory that contains the programs initdb and postgres (default: measure only Trellis)")
 	f.StringVar(&b.pocketBaseBin, "pocketbase", "", "PocketBase binary to measure on the data set owned")
 	f.StringVar(&b.against, "against", "", "server binary that replaces the baseline of every workload")
 	f.IntVar(&b.entities, "entities", 100_000, "number of entities in each large collection")
 	f.IntVar(&b.rounds, "rounds", 3, "number of measured rounds, which follow one round that warms the caches; 0 only loads the data")
-	f.StringSliceVar(&b.workloads, "workloads", []string{"items"}, "workloads to run; the data sets items, owned, issues, documents, blog, chat, records and vectors select all of their workloads")
+	f.StringSliceVar(&b.workloads, "workloads", []string{"items"}, "workloads to run; these data sets select all of their workloads: "+strings.Join(sets, ", "))
+	f.Float64Var(&b.writes, "writes", 0, "random tickets to change per second while the data set tickets is measured; their CPU time is subtracted")
 	f.DurationVar(&b.settle, "settle", 2*time.Minute, "maximum time to wait until the servers are idle, before each measurement")
 	f.Uint64Var(&b.operations, "operations", 0, "maximum number of requests in each measurement (default: no limit)")
 }
@@ -116,6 +127,7 @@ func (b *peerBench) Prepare(context.Context) error {
 		names = append(append(names, set.name), set.workloads...)
 	}
 	err := b.validate(between("entities", b.entities, 1000, itemScores), atLeast("rounds", b.rounds, 0),
+		checkFlag("writes", b.writes, b.writes == 0 || (b.writes >= 1 && b.writes <= 10_000), "0, or between 1 and 10000"),
 		checkFlag("against", b.against, b.against == "" || b.postgresBin+b.pocketBaseBin == "", "empty with --postgres or --pocketbase"),
 		checkFlag("pocketbase", b.pocketBaseBin, b.pocketBaseBin == "" || slices.ContainsFunc(b.workloads, selectsOwned), "empty unless --workloads selects from the data set owned"))
 	for _, name := range b.workloads {
@@ -180,6 +192,9 @@ func (b *peerBench) Run(ctx context.Context) (err error) {
 	}
 	r := &report.Peers{}
 	r.Head = b.table.Head
+	if b.other == nil {
+		r.Targets = peerTargets
+	}
 	var failures error
 	for _, set := range peerSets {
 		var workloads, others map[string]peerWorkload
@@ -238,64 +253,6 @@ func treeUsage(pids ...int) func() []server.Usage {
 		}
 		return []server.Usage{total}
 	}
-}
-
-// compare measures a workload and its baselines alternately, and adds the results to r. With
-// --against, the baseline is other, the same workload on the other build.
-func (b *peerBench) compare(ctx context.Context, r *report.Peers, name string, w, other peerWorkload) error {
-	if b.rounds == 0 {
-		return b.waitUntilIdle(ctx)
-	}
-	sides := append([]peerSide{{peerServer{"Trellis", b.Apps[0].Addr, nil}, w.trellis}}, w.peers...)
-	switch {
-	case b.other != nil:
-		sides = append(sides, peerSide{peerServer{"against", b.other.Apps[0].Addr, b.other.FirstNodeUsage}, other.trellis})
-	case w.baseline == nil:
-	case w.sql == "":
-		b.note("baseline of "+name, "Trellis, %s", w.description)
-		sides = append(sides, peerSide{peerServer{"baseline", b.Apps[0].Addr, nil}, w.baseline})
-	case b.postgres != nil:
-		handler, err := b.startSQLHandler(ctx, "PostgreSQL", w.sql, "")
-		if err != nil {
-			return err
-		}
-		defer handler.stop()
-		sides = append(sides, peerSide{handler.peerServer, w.baseline})
-	}
-	for _, connections := range b.connections {
-		for round := range b.rounds + 1 {
-			b.Seed++ // Repeated keys would be cached, so each round has its own seed.
-			rows, err := rotate(round, sides, func(s peerSide) (row report.Row, err error) {
-				m := measurement{name: name, label: s.label, plan: b.plan(connections), usage: s.usage, worker: s.requests.workers(s.addr, b.Seed)}
-				m.plan.Rate = w.rate
-				if round == 0 {
-					m.plan.Duration = min(m.plan.Duration, maxWarmingRound)
-				}
-				measure := func() (err error) {
-					if err = b.waitUntilIdle(ctx); err == nil {
-						row, err = b.measureStrictly(ctx, m)
-					}
-					return err
-				}
-				switch isBaseline := s.label != sides[0].label; {
-				case w.around == nil:
-					err = measure()
-				case isBaseline && b.other != nil:
-					err = other.around(ctx, false, measure)
-				default:
-					err = w.around(ctx, isBaseline, measure)
-				}
-				return row, err
-			})
-			if err != nil {
-				return err
-			}
-			if round > 0 {
-				r.AddRound(rows)
-			}
-		}
-	}
-	return nil
 }
 
 // workers returns a constructor for workers that send the requests and check every response.

@@ -13,6 +13,8 @@ import (
 // Against is the measurement of the baseline, or empty if there is none.
 type Peers struct {
 	Comparison
+	// Targets holds the highest acceptable ratio of Trellis's CPU time to the baseline's, by workload.
+	Targets map[string]float64 `json:"targets,omitempty"`
 }
 
 // AddRound adds one pair for each baseline. The first row is that of Trellis.
@@ -56,17 +58,15 @@ func (r *Peers) plots() []plot {
 	return plots
 }
 
-// WriteMarkdown writes the medians of all rounds as a table, with one row for each baseline.
+// WriteMarkdown writes the medians of all rounds as tables, with one row for each baseline.
 func (r *Peers) WriteMarkdown(w io.Writer) error {
 	var b strings.Builder
 	r.markdown(&b, "Large collections")
 	b.WriteString("\n| workload | connections | baseline | Trellis requests/s | p50 µs | p99 µs | max µs | CPU µs |" +
 		" baseline requests/s | p50 µs | p99 µs | max µs | CPU µs | throughput ratio | CPU ratio |\n")
 	b.WriteString("|---|--:|---" + strings.Repeat("|--:", numPeerColumns) + "|\n")
-	for i, p := range r.Pairs {
-		if slices.ContainsFunc(r.Pairs[:i], p.sameBaseline) {
-			continue
-		}
+	ranking := r.ranking()
+	for _, p := range ranking {
 		var columns [numPeerColumns][]float64
 		for _, o := range r.Pairs {
 			for k, v := range o.peerColumns() {
@@ -89,6 +89,7 @@ func (r *Peers) WriteMarkdown(w io.Writer) error {
 		b.WriteString("\n")
 	}
 	b.WriteString("\nEach value is the median of all rounds. CPU is the server's CPU time per request. A ratio above 1 means that Trellis is faster.\n")
+	r.writeRanking(&b, ranking)
 	if _, err := io.WriteString(w, b.String()); err != nil {
 		return fmt.Errorf("write report: %w", err)
 	}

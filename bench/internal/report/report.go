@@ -52,6 +52,8 @@ type Row struct {
 	Throughput float64           `json:"throughput"` // successful operations per second
 	Latency    Latency           `json:"latencyMicros"`
 	Usage      Usage             `json:"usage"`
+	// BackgroundWrites is the rate of concurrent writes that the row does not count, per second.
+	BackgroundWrites float64 `json:"backgroundWrites,omitempty"`
 	// Limit is the name of the baseline that the workload is compared with.
 	Limit string `json:"limit,omitempty"`
 	// LimitRate is the throughput of the baseline at the same connection count.

@@ -1,0 +1,210 @@
+package measure
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"time"
+
+	"github.com/trellisdb/trellis/bench/internal/client"
+	"github.com/trellisdb/trellis/bench/internal/data"
+	"github.com/trellisdb/trellis/bench/internal/harness"
+)
+
+const (
+	ticketAgents       = 50
+	ticketVocabulary   = 20_000
+	ticketTitleWords   = 6
+	ticketBodyWords    = 30
+	maxTicketMinutes   = 480
+	smallTenantTickets = 100
+	ticketYear         = 2030 // all tickets are opened in this year, in UTC
+
+	// These are indexes of [helpdesk.accounts]. No workload reads the tickets of later accounts.
+	largeTenant    = 0
+	smallTenant    = 1
+	ticketAccounts = 100
+
+	accountRules = `"stamp":{"account":"${user}"},
+		"rules":{"read":"account = ${user}","create":"account = ${user}","update":"account = ${user}","delete":"account = ${user}"}`
+	ticketSettings = `{` + accountRules + `,"search":["title","body"],"indexes":[["account","status","minutes"],["account","opened"]]}`
+
+	ticketJSON    = `{"account":%q,"number":%d,"status":%q,"agent":%q,"minutes":%d,"cost":%.2f,"opened":%d,"title":%q,"body":%q}`
+	ticketCSV     = `%s,%d,%s,%s,%d,%.2f,%v,%s,%s`
+	ticketColumns = "account, number, status, agent, minutes, cost, opened, title, body"
+
+	// ticketTable is a format whose argument is the name of the table.
+	ticketTable = `create table %[1]s (` + sqlEntity + `, account uuid, number bigint, status text, agent text, minutes integer,
+			cost numeric, opened timestamptz, title text, body text,
+			words tsvector generated always as (setweight(to_tsvector('simple', title), 'A') || to_tsvector('simple', body)) stored);`
+	ticketScript = `copy tickets from stdin (format csv);
+		alter table tickets add primary key (uuid);
+		create index on tickets (account, status, minutes);
+		create index on tickets (account, opened);
+		create index on tickets (created);
+		create index on tickets (modified);
+		create index on tickets (account);
+		create index on tickets (number);
+		create index on tickets (status);
+		create index on tickets (agent);
+		create index on tickets (minutes);
+		create index on tickets (cost);
+		create index on tickets (opened);
+		create index on tickets (title);
+		create index on tickets (body);
+		create index on tickets using gin (words);
+		alter table tickets add views integer;
+		create index on tickets (views)`
+
+	// sqlTicketChange is the equivalent of a PUT with a body from [helpdesk.change].
+	sqlTicketChange = `update tickets t set modified = default, (views, status, minutes) =
+		(select views, coalesce(status, t.status), coalesce(minutes, t.minutes) from json_populate_record(null::tickets, $2))
+		where uuid = $1 returning '{}'::json`
+)
+
+// ticketStatuses is in alphabetical order.
+var ticketStatuses = []string{"closed", "new", "open", "pending", "solved"}
+
+// helpdesk is a collection of tickets. One signed-in user owns half of them, and another owns
+// [smallTenantTickets].
+type helpdesk struct {
+	issueTracker               // its user is the large tenant
+	small        client.Target // the small tenant
+	accounts     [ticketAccounts]string
+	count        int
+	stored       []storedEntity
+}
+
+type ticket struct {
+	account, number, status, agent, minutes, cents int
+	opened                                         time.Time
+	title, body                                    string
+}
+
+func agentName(agent int) string { return fmt.Sprintf("agent-%02d", agent) }
+
+// account returns the index of the owner of ticket n.
+func (h *helpdesk) account(n int) int {
+	rng := rand.New(rand.NewPCG(6, uint64(n)))
+	switch {
+	case n%(h.count/smallTenantTickets) == 0:
+		return smallTenant
+	case rng.IntN(2) == 0:
+		return largeTenant
+	}
+	return smallTenant + 1 + rng.IntN(ticketAccounts-smallTenant-1)
+}
+
+// ticket generates a ticket. Its properties are independent of each other and of its number.
+func (h *helpdesk) ticket(n int) ticket {
+	const millisPerYear = 365 * 24 * 60 * 60 * 1000
+	rng := rand.New(rand.NewPCG(7, uint64(n)))
+	sinceNewYear := time.Duration(rng.Int64N(millisPerYear)) * time.Millisecond
+	return ticket{
+		account: h.account(n), number: n, status: rng.IntN(len(ticketStatuses)), agent: rng.IntN(ticketAgents),
+		minutes: 1 + rng.IntN(maxTicketMinutes), cents: rng.IntN(100_000),
+		opened: time.Date(ticketYear, 1, 1, 0, 0, 0, 0, time.UTC).Add(sinceNewYear),
+		title:  h.text(rng, ticketTitleWords), body: h.text(rng, ticketBodyWords),
+	}
+}
+
+// ticketsOf returns the tickets of an account, newest first.
+func (h *helpdesk) ticketsOf(account int) (tickets []ticket) {
+	for n := h.count - 1; n >= 0; n-- {
+		if h.account(n) == account {
+			tickets = append(tickets, h.ticket(n))
+		}
+	}
+	return tickets
+}
+
+// appendTicket appends a ticket in the format ticketJSON or ticketCSV.
+func (h *helpdesk) appendTicket(dst []byte, format string, t ticket) []byte {
+	var opened any = t.opened.UnixMilli()
+	if format == ticketCSV {
+		opened = t.opened.Format("2006-01-02T15:04:05.000Z")
+	}
+	return fmt.Appendf(dst, format, h.accounts[t.account], t.number, ticketStatuses[t.status], agentName(t.agent),
+		t.minutes, float64(t.cents)/100, opened, t.title, t.body)
+}
+
+// openHelpdesk signs in. It does not load the tickets.
+func (b *peerBench) openHelpdesk(ctx context.Context) (*helpdesk, error) {
+	if b.helpdesk != nil {
+		return b.helpdesk, nil
+	}
+	tracker, err := b.openTracker(ctx)
+	if err != nil {
+		return nil, err
+	}
+	tracker.words, err = data.NewZipf(ticketVocabulary, data.Theta)
+	if err != nil {
+		return nil, err
+	}
+	small, smallID, err := harness.SignInAs(ctx, tracker.admin, "other")
+	if err != nil {
+		return nil, err
+	}
+	b.helpdesk = &helpdesk{issueTracker: tracker, small: small.Target, count: b.entities}
+	for i := range ticketAccounts {
+		b.helpdesk.accounts[i] = fmt.Sprintf("00000000-0000-4000-8000-%012d", i)
+	}
+	b.helpdesk.accounts[largeTenant] = tracker.userID
+	b.helpdesk.accounts[smallTenant] = smallID
+	return b.helpdesk, nil
+}
+
+// loadHelpdesk is like [peerBench.openHelpdesk], but also loads the tickets if necessary.
+func (b *peerBench) loadHelpdesk(ctx context.Context) (*helpdesk, error) {
+	h, err := b.openHelpdesk(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if h.stored != nil {
+		return h, nil
+	}
+	h.stored, err = b.load(ctx, h.admin, peerCollection{name: "tickets", settings: ticketSettings, count: h.count,
+		tables: []peerTable{{name: "tickets", script: fmt.Sprintf(ticketTable, "tickets") + ticketScript}},
+		entity: func(dst []byte, n uint64) []byte { return h.appendTicket(dst, ticketJSON, h.ticket(int(n))) },
+		row:    func(dst []byte, n int) []byte { return h.appendTicket(dst, ticketCSV, h.ticket(n)) }})
+	return h, err
+}
+
+// change returns the UUID of a random ticket and an update that does not affect any expected
+// result. It changes queried properties only in tickets that the rule hides from both tenants.
+func (h *helpdesk) change(rng *rand.Rand) (id string, body []byte) {
+	n := rng.IntN(h.count)
+	body = fmt.Appendf(nil, `{"views":%d`, rng.IntN(1_000_000))
+	if h.account(n) > smallTenant {
+		body = fmt.Appendf(body, `,"status":%q,"minutes":%d`, ticketStatuses[rng.IntN(len(ticketStatuses))], 1+rng.IntN(maxTicketMinutes))
+	}
+	return h.stored[n].UUID, append(body, '}')
+}
+
+// changes returns the requests for --writes.
+func (h *helpdesk) changes() peerChanges {
+	return peerChanges{
+		trellis: func(rng *rand.Rand, _ []byte) ([]byte, expectedValues) {
+			id, body := h.change(rng)
+			return h.admin.Request(http.MethodPut, h.admin.Path("tickets", id), body), nil
+		},
+		postgres: func(rng *rand.Rand, _ []byte) ([]byte, expectedValues) {
+			id, body := h.change(rng)
+			return sqlRequest(body, id+"?1"), nil
+		},
+		sql: sqlTicketChange,
+	}
+}
+
+// vacuumTickets implements [peerWorkload.around]. It keeps the dead rows and pending GIN entries of
+// --writes from slowing down later measurements of PostgreSQL.
+func (b *peerBench) vacuumTickets(ctx context.Context, isBaseline bool, measure func() error) error {
+	if err := measure(); err != nil {
+		return err
+	}
+	if !isBaseline || b.writes == 0 {
+		return nil
+	}
+	return b.postgres.Exec(ctx, "vacuum (index_cleanup on) tickets")
+}
