@@ -1,9 +1,12 @@
 package measure
 
 import (
+	"cmp"
 	"context"
 
+	"github.com/trellisdb/trellis/bench/internal/load"
 	"github.com/trellisdb/trellis/bench/internal/report"
+	"github.com/trellisdb/trellis/bench/internal/server"
 )
 
 // compare measures a workload and its baselines alternately, and adds the results to r. With
@@ -35,17 +38,16 @@ func (b *peerBench) compare(ctx context.Context, r *report.Peers, name string, w
 		}
 		sides = append(sides, peerSide{handler.peerServer, w.baseline, w.changes.postgres})
 	}
-	for _, connections := range b.connections {
+	for _, plan := range b.plans(w) {
 		for round := range b.rounds + 1 {
 			b.Seed++ // Repeated keys would be cached, so each round has its own seed.
-			plan := b.plan(connections)
-			plan.Rate = w.rate
+			m := measurement{name: name, plan: plan}
 			if round == 0 {
-				plan.Duration = min(plan.Duration, maxWarmingRound)
+				m.plan.Duration = min(plan.Duration, maxWarmingRound)
 			}
 			rows, err := rotate(round, sides, func(s peerSide) (row report.Row, err error) {
 				measure := func() (err error) {
-					row, err = b.measureSide(ctx, measurement{name: name, plan: plan}, s)
+					row, err = b.measureSide(ctx, m, s, w.operations > 0)
 					return err
 				}
 				switch isBaseline := s.label != sides[0].label; {
@@ -69,8 +71,27 @@ func (b *peerBench) compare(ctx context.Context, r *report.Peers, name string, w
 	return nil
 }
 
+// plans returns the load plans with which a workload is measured.
+func (b *peerBench) plans(w peerWorkload) (plans []load.Plan) {
+	if w.operations > 0 {
+		return []load.Plan{{Connections: 1, Operations: min(w.operations, cmp.Or(b.operations, w.operations))}}
+	}
+	if w.serial {
+		return []load.Plan{b.plan(1)}
+	}
+	for _, connections := range b.connections {
+		plan := b.plan(connections)
+		plan.Rate = w.rate
+		plans = append(plans, plan)
+	}
+	return plans
+}
+
 // side returns a side that sends requests of the workload to Trellis.
-func (b *peerBench) side(label string, w peerWorkload, requests peerRequests) peerSide {
+func (b *peerBench) side(label string, w peerWorkload, requests peerLoad) peerSide {
+	if w.server != nil {
+		return peerSide{peerServer{label, w.server.addr, w.server.usage}, requests, w.changes.trellis}
+	}
 	return peerSide{peerServer{label, b.Apps[0].Addr, b.FirstNodeUsage}, requests, w.changes.trellis}
 }
 
@@ -80,12 +101,22 @@ func (b *peerBench) bareDatabase(addr string) peerServer {
 }
 
 // measureSide waits until the servers are idle, and then runs a measurement on one side.
-func (b *peerBench) measureSide(ctx context.Context, m measurement, s peerSide) (report.Row, error) {
+func (b *peerBench) measureSide(ctx context.Context, m measurement, s peerSide, isJob bool) (report.Row, error) {
 	m.label = s.label
 	m.usage = s.usage
 	m.worker = s.requests.workers(s.addr, b.Seed)
 	if err := b.waitUntilIdle(ctx); err != nil {
 		return report.Row{}, err
+	}
+	if isJob {
+		started := false
+		m.usage = func() []server.Usage {
+			if started {
+				_ = b.waitUntilIdle(ctx) // The next measurement reports a cancellation.
+			}
+			started = true
+			return s.usage()
+		}
 	}
 	if b.writes > 0 && s.changes != nil {
 		return b.measureWithWrites(ctx, m, s)

@@ -15,8 +15,10 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/spf13/pflag"
 
 	"github.com/trellisdb/trellis/bench/internal/client"
@@ -45,6 +47,10 @@ var peerSets = []struct {
 	{"chat", []string{"room-few", "room-many", "post-few", "post-many", "live-post", "live-join"}, (*peerBench).openChat},
 	{"records", []string{"list", "range", "sorted", "intersection", "union", "pattern", "function", "mutation", "stream", "window"}, (*peerBench).openRecords},
 	{"vectors", []string{"near-team", "near-all"}, (*peerBench).openVectors},
+	{"embeddings", []string{"near-scan", "near-hnsw"}, (*peerBench).openEmbeddings},
+	{"functions", functionWorkloads, (*peerBench).openFunctions},
+	{"http2", []string{"http2-get", "http2-page"}, (*peerBench).openHTTP2},
+	{"bulk", bulkWorkloads, (*peerBench).openBulk},
 }
 
 // maxWarmingRound is the maximum duration of the unmeasured round that warms the caches.
@@ -64,7 +70,12 @@ type peerBench struct {
 
 	postgres   *postgres.Server   // nil without --postgres
 	pocketBase *pocketbase.Server // nil without --pocketbase
+	session    *pgconn.PgConn     // for serial workloads that bypass the handler; nil without --postgres
 	other      *peerBench         // nil without --against
+
+	superuserToken string // see [peerBench.signInSuperuser]
+	// tlsArguments creates one certificate for all servers, because a process loads its roots once.
+	tlsArguments func() ([]string, error)
 
 	// Several data sets share these applications. They are opened once, because each sign-in hashes
 	// a password.
@@ -76,13 +87,18 @@ type peerBench struct {
 // peerWorkload is a workload of Trellis and its baseline. The baseline requests go to PostgreSQL if
 // sql is set, and otherwise to Trellis. They may be nil.
 type peerWorkload struct {
-	trellis, baseline peerRequests
+	trellis, baseline peerLoad
 	peers             []peerSide // baselines on servers that are already running
 	sql               string
 	description       string      // describes a baseline that is not PostgreSQL
 	rate              float64     // requests per second; 0 for a closed loop
 	excludesHandler   bool        // whether the CPU time of PostgreSQL omits that of its HTTP handler
 	changes           peerChanges // requests for --writes, if the workload supports it
+	server            *peerServer // replaces the first node as the measured server, if not nil
+	serial            bool        // whether the workload uses one connection, regardless of --connections
+	// operations, if not 0, makes the workload a serial job. A measurement then has this number of
+	// operations, and its CPU time includes the background work that follows them.
+	operations uint64
 	// around, if not nil, prepares each measurement, calls measure and cleans up.
 	around func(ctx context.Context, isBaseline bool, measure func() error) error
 }
@@ -96,7 +112,7 @@ type peerServer struct {
 // peerSide is one of the systems in a comparison, with its requests for the workload.
 type peerSide struct {
 	peerServer
-	requests peerRequests
+	requests peerLoad
 	changes  peerRequests // nil if the workload does not support --writes
 }
 
@@ -172,6 +188,11 @@ func (b *peerBench) Run(ctx context.Context) (err error) {
 			return fmt.Errorf("start PostgreSQL: %w", err)
 		}
 		defer b.postgres.Stop()
+		b.session, err = b.postgres.Connect(ctx)
+		if err != nil {
+			return err
+		}
+		defer b.session.Close(ctx) //nolint:errcheck // no transaction is open
 		b.note("PostgreSQL", "%s; %s; behind a minimal HTTP handler", b.postgres.Version, b.postgres.Durability)
 	}
 	if b.pocketBaseBin != "" {
@@ -182,6 +203,7 @@ func (b *peerBench) Run(ctx context.Context) (err error) {
 		defer b.pocketBase.Stop()
 		b.note("PocketBase", "%s; request log disabled; %s", b.pocketBase.Version, b.pocketBase.Durability)
 	}
+	b.tlsArguments = sync.OnceValues(b.TLSArguments)
 	if b.against != "" {
 		other := *b
 		if other.TestCluster, err = b.StartSibling(ctx, "against", func(c *harness.TestCluster) { c.Binary = b.against }); err != nil {

@@ -13,4 +13,13 @@ var peerTargets = map[string]float64{
 	"search-two-words":   0.5,
 	"search-two-letters": 0.5,
 	"search-rare":        2,
+	"near-scan":          0.25,
+	"load-rest":          1.7,
+	"import-csv":         1.7,
+	"export-csv":         2,
+	"update-by-query":    0.57, // no worse than version 0.5.0
+	"function-page":      3,
+	"function-copy":      6,
+	"function-create":    1.7,
+	"http2-get":          1.5,
 }

@@ -68,16 +68,21 @@ func (q tenantQueries) aggregate(columns, condition, groups string, want expecte
 	return q.workload(ql, "", sql, want)
 }
 
-// page returns a query for the tickets with the lowest ranks. Among equals, newer ones come first.
-func (q tenantQueries) page(ql, sql string, rank func(ticket) int64) peerWorkload {
+// firstPage returns the tickets with the lowest ranks. Among equals, newer ones come first.
+func (q tenantQueries) firstPage(rank func(ticket) int64) expectedValues {
 	ranked := slices.Clone(q.tickets)
 	slices.SortStableFunc(ranked, func(a, b ticket) int { return cmp.Compare(rank(a), rank(b)) })
 	want := expectedValues{"number": nil}
 	for _, t := range ranked[:min(issuePage, len(ranked))] {
 		want["number"] = append(want["number"], float64(t.number))
 	}
+	return want
+}
+
+// page returns a query whose result is [tenantQueries.firstPage].
+func (q tenantQueries) page(ql, sql string, rank func(ticket) int64) peerWorkload {
 	sql = fmt.Sprint("select uuid, created, modified, ", ticketColumns, q.from, "and ", sql, " limit ", issuePage)
-	return q.workload(ql, fmt.Sprint("limit=", issuePage), sql, want)
+	return q.workload(ql, fmt.Sprint("limit=", issuePage), sql, q.firstPage(rank))
 }
 
 // search returns a ranked search whose last word is a prefix. All titles have the same length, as
@@ -191,7 +196,9 @@ func (b *peerBench) openTickets(ctx context.Context) (map[string]peerWorkload, e
 	}
 	for name, w := range workloads {
 		w.changes = h.changes()
-		w.around = b.vacuumTickets
+		if b.writes > 0 {
+			w.around = b.vacuumTickets
+		}
 		workloads[name] = w
 	}
 	return workloads, nil

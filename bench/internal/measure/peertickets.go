@@ -18,6 +18,7 @@ const (
 	ticketTitleWords   = 6
 	ticketBodyWords    = 30
 	maxTicketMinutes   = 480
+	maxTicketViews     = 1_000_000
 	smallTenantTickets = 100
 	ticketYear         = 2030 // all tickets are opened in this year, in UTC
 
@@ -34,28 +35,28 @@ const (
 	ticketCSV     = `%s,%d,%s,%s,%d,%.2f,%v,%s,%s`
 	ticketColumns = "account, number, status, agent, minutes, cost, opened, title, body"
 
-	// ticketTable is a format whose argument is the name of the table.
+	// ticketTable is a format whose arguments are the name of the table and a statement that fills it.
 	ticketTable = `create table %[1]s (` + sqlEntity + `, account uuid, number bigint, status text, agent text, minutes integer,
 			cost numeric, opened timestamptz, title text, body text,
-			words tsvector generated always as (setweight(to_tsvector('simple', title), 'A') || to_tsvector('simple', body)) stored);`
-	ticketScript = `copy tickets from stdin (format csv);
-		alter table tickets add primary key (uuid);
-		create index on tickets (account, status, minutes);
-		create index on tickets (account, opened);
-		create index on tickets (created);
-		create index on tickets (modified);
-		create index on tickets (account);
-		create index on tickets (number);
-		create index on tickets (status);
-		create index on tickets (agent);
-		create index on tickets (minutes);
-		create index on tickets (cost);
-		create index on tickets (opened);
-		create index on tickets (title);
-		create index on tickets (body);
-		create index on tickets using gin (words);
-		alter table tickets add views integer;
-		create index on tickets (views)`
+			words tsvector generated always as (setweight(to_tsvector('simple', title), 'A') || to_tsvector('simple', body)) stored);
+		%[2]s;
+		alter table %[1]s add primary key (uuid);
+		create index on %[1]s (account, status, minutes);
+		create index on %[1]s (account, opened);
+		create index on %[1]s (created);
+		create index on %[1]s (modified);
+		create index on %[1]s (account);
+		create index on %[1]s (number);
+		create index on %[1]s (status);
+		create index on %[1]s (agent);
+		create index on %[1]s (minutes);
+		create index on %[1]s (cost);
+		create index on %[1]s (opened);
+		create index on %[1]s (title);
+		create index on %[1]s (body);
+		create index on %[1]s using gin (words);
+		alter table %[1]s add views integer;
+		create index on %[1]s (views)`
 
 	// sqlTicketChange is the equivalent of a PUT with a body from [helpdesk.change].
 	sqlTicketChange = `update tickets t set modified = default, (views, status, minutes) =
@@ -164,18 +165,23 @@ func (b *peerBench) loadHelpdesk(ctx context.Context) (*helpdesk, error) {
 	if h.stored != nil {
 		return h, nil
 	}
-	h.stored, err = b.load(ctx, h.admin, peerCollection{name: "tickets", settings: ticketSettings, count: h.count,
-		tables: []peerTable{{name: "tickets", script: fmt.Sprintf(ticketTable, "tickets") + ticketScript}},
-		entity: func(dst []byte, n uint64) []byte { return h.appendTicket(dst, ticketJSON, h.ticket(int(n))) },
-		row:    func(dst []byte, n int) []byte { return h.appendTicket(dst, ticketCSV, h.ticket(n)) }})
+	h.stored, err = b.load(ctx, h.admin, h.collection("tickets", h.count))
 	return h, err
+}
+
+// collection describes a collection and a table that hold the first count tickets.
+func (h *helpdesk) collection(name string, count int) peerCollection {
+	return peerCollection{name: name, settings: ticketSettings, count: count,
+		tables: []peerTable{{name: name, script: fmt.Sprintf(ticketTable, name, "copy "+name+" from stdin (format csv)")}},
+		entity: func(dst []byte, n uint64) []byte { return h.appendTicket(dst, ticketJSON, h.ticket(int(n))) },
+		row:    func(dst []byte, n int) []byte { return h.appendTicket(dst, ticketCSV, h.ticket(n)) }}
 }
 
 // change returns the UUID of a random ticket and an update that does not affect any expected
 // result. It changes queried properties only in tickets that the rule hides from both tenants.
 func (h *helpdesk) change(rng *rand.Rand) (id string, body []byte) {
 	n := rng.IntN(h.count)
-	body = fmt.Appendf(nil, `{"views":%d`, rng.IntN(1_000_000))
+	body = fmt.Appendf(nil, `{"views":%d`, rng.IntN(maxTicketViews))
 	if h.account(n) > smallTenant {
 		body = fmt.Appendf(body, `,"status":%q,"minutes":%d`, ticketStatuses[rng.IntN(len(ticketStatuses))], 1+rng.IntN(maxTicketMinutes))
 	}
@@ -198,12 +204,12 @@ func (h *helpdesk) changes() peerChanges {
 }
 
 // vacuumTickets implements [peerWorkload.around]. It keeps the dead rows and pending GIN entries of
-// --writes from slowing down later measurements of PostgreSQL.
+// updates from slowing down later measurements of PostgreSQL.
 func (b *peerBench) vacuumTickets(ctx context.Context, isBaseline bool, measure func() error) error {
 	if err := measure(); err != nil {
 		return err
 	}
-	if !isBaseline || b.writes == 0 {
+	if !isBaseline {
 		return nil
 	}
 	return b.postgres.Exec(ctx, "vacuum (index_cleanup on) tickets")

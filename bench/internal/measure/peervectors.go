@@ -15,16 +15,16 @@ import (
 )
 
 const (
-	dimensions     = 1536
-	documentChunks = 20 // consecutive chunks that share a team and a topic
-	chunkTopics    = 101
-	chunkTextBytes = 1000
-	nearQueries    = 50
-	nearPage       = 10
+	chunkDimensions = 1536
+	documentChunks  = 20 // consecutive chunks that share a team and a topic
+	chunkTopics     = 101
+	chunkTextBytes  = 1000
+	nearQueries     = 50
+	nearPage        = 10
 
 	chunkSettings = `{` + teamSettings + `,"fields":["team"],"vectors":["embedding"]}`
 	// Plain storage keeps each row in one page, so that a scan does not read the TOAST table.
-	chunkScript = `create extension vector;
+	chunkScript = `create extension if not exists vector;
 		create table chunks (` + sqlEntity + `, team uuid, seq bigint, text text, embedding vector(1536));
 		alter table chunks alter text set storage plain, alter embedding set storage plain;
 		copy chunks from stdin (format csv);
@@ -35,11 +35,12 @@ const (
 func chunkTeam(n int) int { return n / documentChunks % issueTeams }
 
 // embedding is a vector of integers, which are exact in float32 and short in CSV.
-type embedding [dimensions]float64
+type embedding []float64
 
 // chunkEmbedding adds random directions for all chunks, the topic, the document and chunk n. The
 // cosine similarity is about 0.25 between topics, 0.5 within a topic and 0.75 within a document.
-func chunkEmbedding(n int) (e embedding) {
+func chunkEmbedding(n, dimensions int) embedding {
+	e := make(embedding, dimensions)
 	document := n / documentChunks
 	for level, seed := range []int{0, document % chunkTopics, document, n} {
 		rng := rand.New(rand.NewPCG(uint64(10+level), uint64(seed)))
@@ -51,15 +52,16 @@ func chunkEmbedding(n int) (e embedding) {
 }
 
 // quantized scales and rounds the elements like vector() of the SDK.
-func (e *embedding) quantized() (q embedding) {
-	largest := max(slices.Max(e[:]), -slices.Min(e[:]))
+func (e embedding) quantized() embedding {
+	q := make(embedding, len(e))
+	largest := max(slices.Max(e), -slices.Min(e))
 	for i, x := range e {
 		q[i] = math.Floor(x/largest*127 + 0.5)
 	}
 	return q
 }
 
-func (e *embedding) dot(o *embedding) (sum float64) {
+func (e embedding) dot(o embedding) (sum float64) {
 	for i := range e {
 		sum += e[i] * o[i]
 	}
@@ -67,7 +69,7 @@ func (e *embedding) dot(o *embedding) (sum float64) {
 }
 
 // trellisText returns the result of vector() of the SDK.
-func (e *embedding) trellisText() string {
+func (e embedding) trellisText() string {
 	var elements []byte
 	for _, x := range e.quantized() {
 		elements = append(elements, byte(int8(x)))
@@ -76,7 +78,7 @@ func (e *embedding) trellisText() string {
 }
 
 // sqlText returns the input format of pgvector.
-func (e *embedding) sqlText() []byte {
+func (e embedding) sqlText() []byte {
 	text := []byte{'['}
 	for _, x := range e {
 		text = append(strconv.AppendInt(text, int64(x), 10), ',')
@@ -88,19 +90,18 @@ func (e *embedding) sqlText() []byte {
 type nearestChunks map[string][][]float64
 
 // findNearest compares every query with the first count chunks, after converting both.
-func findNearest(queries []embedding, count int, convert func(*embedding) embedding) nearestChunks {
+func findNearest(queries []embedding, count int, convert func(embedding) embedding) nearestChunks {
 	converted := make([]embedding, len(queries))
 	scores := make([][]float64, len(queries))
 	for q := range queries {
-		converted[q] = convert(&queries[q])
+		converted[q] = convert(queries[q])
 	}
 	ranking := make([]float64, count)
 	for n := range count {
-		e := chunkEmbedding(n)
-		e = convert(&e)
-		length := math.Sqrt(e.dot(&e))
+		e := convert(chunkEmbedding(n, len(queries[0])))
+		length := math.Sqrt(e.dot(e))
 		for q := range queries {
-			scores[q] = append(scores[q], e.dot(&converted[q])/length)
+			scores[q] = append(scores[q], e.dot(converted[q])/length)
 		}
 		ranking[n] = float64(n)
 	}
@@ -112,6 +113,34 @@ func findNearest(queries []embedding, count int, convert func(*embedding) embedd
 		nearest["near-team"] = append(nearest["near-team"], slices.Clone(ofTeam[:nearPage]))
 	}
 	return nearest
+}
+
+// newNearQueries returns embeddings of documents that are not among the first count chunks.
+func newNearQueries(count, dimensions int) []embedding {
+	queries := make([]embedding, nearQueries)
+	for q := range queries {
+		queries[q] = chunkEmbedding(count+(q+1)*documentChunks, dimensions)
+	}
+	return queries
+}
+
+// nearResults holds the expected results of Trellis, which quantizes vectors, and of pgvector.
+type nearResults struct{ Quantized, Exact nearestChunks }
+
+// nearestOnce computes the results of the queries, unless an earlier run has saved them.
+func (b *peerBench) nearestOnce(name string, queries []embedding, count int) (nearResults, error) {
+	return loadOnce(b, name, func() (nearResults, error) {
+		unchanged := func(e embedding) embedding { return e }
+		return nearResults{findNearest(queries, count, embedding.quantized), findNearest(queries, count, unchanged)}, nil
+	})
+}
+
+// nearRequests returns requests for random queries. The argument nearest holds their results.
+func nearRequests(queries []embedding, nearest [][]float64, build func(embedding) []byte) peerRequests {
+	return func(rng *rand.Rand, _ []byte) ([]byte, expectedValues) {
+		q := rng.IntN(len(queries))
+		return build(queries[q]), expectedValues{"seq": nearest[q]}
+	}
 }
 
 // recall returns the fraction of the exact results that are also in found.
@@ -135,7 +164,7 @@ func (b *peerBench) openVectors(ctx context.Context) (map[string]peerWorkload, e
 	}
 	chunk := func(n int) (team, text string, e embedding) {
 		rng := rand.New(rand.NewPCG(4, uint64(n)))
-		return t.teams[chunkTeam(n)].UUID, t.text(rng, chunkTextBytes/len(data.Word(0)+" ")), chunkEmbedding(n)
+		return t.teams[chunkTeam(n)].UUID, t.text(rng, chunkTextBytes/len(data.Word(0)+" ")), chunkEmbedding(n, chunkDimensions)
 	}
 	_, err = b.load(ctx, t.admin, peerCollection{name: "chunks", settings: chunkSettings, count: b.entities, tables: []peerTable{{name: "chunks", script: chunkScript}},
 		entity: func(dst []byte, n uint64) []byte {
@@ -154,31 +183,18 @@ func (b *peerBench) openVectors(ctx context.Context) (map[string]peerWorkload, e
 			return nil, err
 		}
 	}
-	queries := make([]embedding, nearQueries)
-	for q := range queries {
-		queries[q] = chunkEmbedding(b.entities + (q+1)*documentChunks) // a document that is not stored
-	}
-	type results struct{ Quantized, Exact nearestChunks }
-	want, err := loadOnce(b, "nearest", func() (results, error) {
-		unchanged := func(e *embedding) embedding { return *e }
-		return results{findNearest(queries, b.entities, (*embedding).quantized), findNearest(queries, b.entities, unchanged)}, nil
-	})
+	queries := newNearQueries(b.entities, chunkDimensions)
+	want, err := b.nearestOnce("nearest", queries, b.entities)
 	if err != nil {
 		return nil, err
-	}
-	requests := func(nearest [][]float64, build func(*embedding) []byte) peerRequests {
-		return func(rng *rand.Rand, _ []byte) ([]byte, expectedValues) {
-			q := rng.IntN(len(queries))
-			return build(&queries[q]), expectedValues{"seq": nearest[q]}
-		}
 	}
 	search := func(name string, caller client.Target, condition, sqlCondition string) peerWorkload {
 		b.note("recall of "+name, "%.1f%% of the %d nearest by float32", 100*recall(want.Quantized[name], want.Exact[name]), nearPage)
 		return peerWorkload{
-			trellis: requests(want.Quantized[name], func(e *embedding) []byte {
+			trellis: nearRequests(queries, want.Quantized[name], func(e embedding) []byte {
 				return queryRequest(caller, "chunks", "select text, seq where "+condition+"embedding near '"+e.trellisText()+"'", fmt.Sprint("limit=", nearPage))
 			}),
-			baseline: requests(want.Exact[name], func(e *embedding) []byte { return sqlRequest(e.sqlText()) }),
+			baseline: nearRequests(queries, want.Exact[name], func(e embedding) []byte { return sqlRequest(e.sqlText()) }),
 			sql:      sqlList(fmt.Sprint("select text, seq from chunks ", sqlCondition, " order by embedding <=> $1 limit ", nearPage)),
 		}
 	}

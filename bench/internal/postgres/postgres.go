@@ -118,6 +118,9 @@ func connect(ctx context.Context, dir string) (*pgconn.PgConn, error) {
 	return pgconn.Connect(ctx, "port=5432 user=postgres dbname=postgres host='"+host+"'")
 }
 
+// Connect opens a connection as the superuser. The caller must close it.
+func (s *Server) Connect(ctx context.Context) (*pgconn.PgConn, error) { return connect(ctx, s.Dir) }
+
 // PID returns the ID of the process that is the parent of all other server processes.
 func (s *Server) PID() int { return s.cmd.Process.Pid }
 
