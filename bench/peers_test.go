@@ -19,11 +19,25 @@ var peerWorkloads = map[string]string{
 	"issues": "null max week offset search-letter search-word order count team-list team-sorted",
 	"tickets": "ticket-count sum-by-status avg-by-agent sum-by-month sum-of-month filtered-page search-common search-two-words " +
 		"search-two-letters search-rare small-sum small-page decimal-sum two-groups or-not-count or-not-page",
-	"documents": "update-text",
-	"blog":      "feed-few feed-many action",
-	"chat":      "room-few room-many post-few post-many live-post live-join",
-	"records":   "list range sorted intersection union pattern function mutation stream window",
-	"vectors":   "near-team near-all",
+	"documents":  "update-text",
+	"blog":       "feed-few feed-many action",
+	"chat":       "room-few room-many post-few post-many live-post live-join",
+	"records":    "list range sorted intersection union pattern function mutation stream window",
+	"vectors":    "near-team near-all",
+	"embeddings": "near-scan near-hnsw",
+	"functions":  "function-page function-copy function-create",
+	"http2":      "http2-get http2-page",
+	"sdk":        "sdk-get sdk-page sdk-create",
+	"cli":        "cli-call cli-export",
+	"live":       "live-page live-aggregate",
+	"backups":    "backup",
+	"bulk":       "load-rest import-csv export-csv export-range update-by-query",
+	"migrations": "migrate-set migrate-handler",
+	"cards":      "inherited-page inherited-list inherited-count geo-near connections connect batch",
+	"feeds":      "feed-read feed-post",
+	"counters":   "counter-read counter-add",
+	"accounts":   "sign-in",
+	"files":      "download upload",
 }
 
 // TestPeersReturnCorrectResultsAndReuseData includes PostgreSQL if Debian's package is installed,
@@ -46,6 +60,13 @@ func TestPeersReturnCorrectResultsAndReuseData(t *testing.T) {
 	}
 	entities := testscale.Pick("1001", "10001")
 	allSets := []string{"items", "owned", "issues", "tickets", "documents", "blog", "chat", "records"}
+	firstSets := slices.Clone(allSets)
+	if testscale.Full {
+		firstSets = append(firstSets, "functions", "cli", "live", "backups", "bulk", "migrations", "cards", "feeds", "counters", "accounts", "files")
+		if found, _ := exec.LookPath("node"); found != "" {
+			firstSets = append(firstSets, "sdk")
+		}
+	}
 	args := []string{"peers", "--server", binary, "--data-dir", dir, "--ready", "5m", "--entities", entities,
 		"--rounds", "1", "--connections", "1", "--operations", "3", "--duration", "0", "--warm-up", "0", "--settle", "0"}
 	wantInReport := []string{"- Trellis: trellis ", "s of CPU time; arrays of 250"}
@@ -54,7 +75,7 @@ func TestPeersReturnCorrectResultsAndReuseData(t *testing.T) {
 		wantInReport = append(wantInReport, "fsync=on, synchronous_commit=on", "| mixed | 1 | PostgreSQL, 4 indexes |",
 			"| mixed | 1 | PostgreSQL, equal indexing |", "| user-mixed | 1 | PostgreSQL, row-level security |")
 	}
-	firstArgs := append(slices.Clone(args), "--workloads", strings.Join(allSets, ","), "--writes", "1000")
+	firstArgs := append(slices.Clone(args), "--workloads", strings.Join(firstSets, ","), "--writes", "1000")
 	if found, _ := exec.LookPath("pocketbase"); found != "" {
 		firstArgs = append(firstArgs, "--pocketbase", found)
 		wantInReport = append(wantInReport, "journal_mode=wal, synchronous=", "| user-mixed | 1 | PocketBase |")
@@ -73,15 +94,17 @@ func TestPeersReturnCorrectResultsAndReuseData(t *testing.T) {
 	if err != nil || !strings.Contains(out, "loading") {
 		t.Fatalf("got error %v, want none and a load:\n%s", err, out)
 	}
-	wantRows(out, allSets)
+	wantRows(out, firstSets)
 	for _, want := range wantInReport {
 		if !strings.Contains(out, want) {
 			t.Errorf("report is missing %q:\n%s", want, out)
 		}
 	}
 
-	// The baseline of this data set needs pgvector, which is a separate package.
-	vectorArgs := append(slices.Clone(args), "--workloads", "vectors")
+	// The baselines of the vectors need pgvector, which is a separate package. The data set http2
+	// can run only once in a process, which keeps the first certificate as its root.
+	singleRunSets := testscale.Pick([]string{"vectors"}, []string{"vectors", "embeddings", "http2"})
+	vectorArgs := append(slices.Clone(args), "--workloads", strings.Join(singleRunSets, ","))
 	if found, _ := filepath.Glob("/usr/share/postgresql/*/extension/vector.control"); len(found) == 0 {
 		vectorArgs = append(vectorArgs, "--postgres", "")
 	}
@@ -89,7 +112,7 @@ func TestPeersReturnCorrectResultsAndReuseData(t *testing.T) {
 	if err != nil || !strings.Contains(out, "recall of near-team") {
 		t.Fatalf("got error %v, want none and the recall:\n%s", err, out)
 	}
-	wantRows(out, []string{"vectors"})
+	wantRows(out, singleRunSets)
 
 	// Each run starts new servers, for which the sign-ins and functions of the other data sets are
 	// expensive.

@@ -27,16 +27,13 @@ const (
 
 var bulkWorkloads = []string{"load-rest", "import-csv", "export-csv", "export-range", "update-by-query"}
 
-// openBulk returns workloads that read or write a thousand tickets at a time.
+// openBulk returns workloads that read or write many tickets at a time.
 func (b *peerBench) openBulk(ctx context.Context) (map[string]peerWorkload, error) {
 	h, err := b.loadHelpdesk(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if err := b.signInSuperuser(); err != nil {
-		return nil, err
-	}
-	if _, err := b.load(ctx, h.admin, h.collection(exportedTickets, bulkTickets)); err != nil {
 		return nil, err
 	}
 	loaded, loadErr := b.bulkLoad(ctx, h, "loaded_tickets", h.postTickets)
@@ -51,8 +48,8 @@ func (b *peerBench) openBulk(ctx context.Context) (map[string]peerWorkload, erro
 	return map[string]peerWorkload{
 		"load-rest":       loaded,
 		"import-csv":      imported,
-		"export-csv":      b.csvExport(ctx, h, exportedTickets, bulkTickets),
-		"export-range":    b.csvExport(ctx, h, "tickets", h.count),
+		"export-csv":      b.csvExport(ctx, h, h.count, 1),
+		"export-range":    b.csvExport(ctx, h, bulkTickets, rangeExports),
 		"update-by-query": b.updateByQuery(h),
 	}, errors.Join(loadErr, importErr)
 }

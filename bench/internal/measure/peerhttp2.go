@@ -39,10 +39,9 @@ func (b *peerBench) openHTTP2(ctx context.Context) (map[string]peerWorkload, err
 		}
 		return w
 	}
-	owned := h.ticketsOf(largeTenant)
 	return map[string]peerWorkload{
 		"http2-get": overBoth(func(rng *rand.Rand, _ []byte) ([]byte, expectedValues) {
-			n := owned[rng.IntN(len(owned))].number
+			n := h.randomTicket(rng)
 			return h.user.Request(http.MethodGet, h.user.Path("tickets", h.stored[n].UUID), nil), expectedValues{"number": {float64(n)}}
 		}),
 		"http2-page": overBoth(constantRequests(queryRequest(h.user, "tickets", latestTickets, fmt.Sprint("limit=", issuePage)), h.latestPage())),

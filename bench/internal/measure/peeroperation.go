@@ -3,6 +3,7 @@ package measure
 import (
 	"context"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"net/http"
 
@@ -38,6 +39,25 @@ func (w operationWorker) Do() load.Outcome {
 	return load.Outcome{Status: http.StatusOK, Err: w.operation(w.rng, w.Conn)}
 }
 
+// pairedRequest holds equivalent requests for Trellis and for PostgreSQL's handler.
+type pairedRequest struct {
+	trellis, postgres []byte
+	want              expectedValues
+}
+
+// pairedWorkload returns a workload whose generator creates the requests of both systems.
+func pairedWorkload(sql string, generate func(*rand.Rand) pairedRequest) peerWorkload {
+	return peerWorkload{sql: sql, excludesHandler: true,
+		trellis: peerRequests(func(rng *rand.Rand, _ []byte) ([]byte, expectedValues) {
+			r := generate(rng)
+			return r.trellis, r.want
+		}),
+		baseline: peerRequests(func(rng *rand.Rand, _ []byte) ([]byte, expectedValues) {
+			r := generate(rng)
+			return r.postgres, r.want
+		})}
+}
+
 // fetch sends a request, and returns the body of its response, which must have the status 200.
 func fetch(conn *client.Conn, request []byte) ([]byte, error) {
 	status, body, err := conn.Do(request)
@@ -48,6 +68,28 @@ func fetch(conn *client.Conn, request []byte) ([]byte, error) {
 		return nil, fmt.Errorf("unexpected status %d: %.300s", status, body)
 	}
 	return body, nil
+}
+
+// openStream sends a GET request, and returns the body of a response that can be large or endless.
+// The caller must close it.
+func openStream(ctx context.Context, caller client.Target, path, accept string) (io.ReadCloser, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+caller.Addr+path, nil)
+	if err != nil {
+		return nil, err
+	}
+	req.Header.Set("Authorization", "Bearer "+caller.Token)
+	req.Header.Set("Accept", accept)
+	req.Header.Set("Accept-Encoding", "identity") // No baseline compresses its responses.
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	if resp.StatusCode != http.StatusOK {
+		defer resp.Body.Close()
+		body, _ := io.ReadAll(resp.Body) // The status is the error.
+		return nil, fmt.Errorf("unexpected status %d: %.300s", resp.StatusCode, body)
+	}
+	return resp.Body, nil
 }
 
 // directSQL returns the baseline of an operation that uses PostgreSQL without the handler. It

@@ -213,4 +213,6 @@ func (b *peerBench) loadPocketBase(ctx context.Context, d *itemData, server peer
 }
 
 // selectsOwned reports whether a value of --workloads selects a workload of this data set.
-func selectsOwned(name string) bool { return name == "owned" || strings.HasPrefix(name, ownedPrefix) }
+func selectsOwned(name string) bool {
+	return name == allPeerSets || name == "owned" || strings.HasPrefix(name, ownedPrefix)
+}

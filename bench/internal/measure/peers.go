@@ -50,8 +50,21 @@ var peerSets = []struct {
 	{"embeddings", []string{"near-scan", "near-hnsw"}, (*peerBench).openEmbeddings},
 	{"functions", functionWorkloads, (*peerBench).openFunctions},
 	{"http2", []string{"http2-get", "http2-page"}, (*peerBench).openHTTP2},
+	{"sdk", []string{"sdk-get", "sdk-page", "sdk-create"}, (*peerBench).openSDK},
+	{"cli", []string{"cli-call", "cli-export"}, (*peerBench).openCLI},
+	{"live", []string{"live-page", "live-aggregate"}, (*peerBench).openLive},
+	{"backups", []string{"backup"}, (*peerBench).openBackup},
 	{"bulk", bulkWorkloads, (*peerBench).openBulk},
+	{"migrations", []string{"migrate-set", "migrate-handler"}, (*peerBench).openMigrations},
+	{"cards", cardWorkloads, (*peerBench).openCards},
+	{"feeds", []string{"feed-read", "feed-post"}, (*peerBench).openFeeds},
+	{"counters", []string{"counter-read", "counter-add"}, (*peerBench).openCounters},
+	{"accounts", []string{"sign-in"}, (*peerBench).openSignIn},
+	{"files", []string{"download", "upload"}, (*peerBench).openFiles},
 }
+
+// allPeerSets is the value of --workloads that selects every data set.
+const allPeerSets = "all"
 
 // maxWarmingRound is the maximum duration of the unmeasured round that warms the caches.
 const maxWarmingRound = 10 * time.Second
@@ -131,14 +144,14 @@ func (b *peerBench) Flags(f *pflag.FlagSet) {
 	f.StringVar(&b.against, "against", "", "server binary that replaces the baseline of every workload")
 	f.IntVar(&b.entities, "entities", 100_000, "number of entities in each large collection")
 	f.IntVar(&b.rounds, "rounds", 3, "number of measured rounds, which follow one round that warms the caches; 0 only loads the data")
-	f.StringSliceVar(&b.workloads, "workloads", []string{"items"}, "workloads to run; these data sets select all of their workloads: "+strings.Join(sets, ", "))
+	f.StringSliceVar(&b.workloads, "workloads", []string{"items"}, "workloads or data sets to run, or all; the data sets are "+strings.Join(sets, ", "))
 	f.Float64Var(&b.writes, "writes", 0, "random tickets to change per second while the data set tickets is measured; their CPU time is subtracted")
 	f.DurationVar(&b.settle, "settle", 2*time.Minute, "maximum time to wait until the servers are idle, before each measurement")
 	f.Uint64Var(&b.operations, "operations", 0, "maximum number of requests in each measurement (default: no limit)")
 }
 
 func (b *peerBench) Prepare(context.Context) error {
-	var names []string
+	names := []string{allPeerSets}
 	for _, set := range peerSets {
 		names = append(append(names, set.name), set.workloads...)
 	}
@@ -221,7 +234,7 @@ func (b *peerBench) Run(ctx context.Context) (err error) {
 	for _, set := range peerSets {
 		var workloads, others map[string]peerWorkload
 		for _, name := range set.workloads {
-			if ctx.Err() != nil || (!slices.Contains(b.workloads, set.name) && !slices.Contains(b.workloads, name)) {
+			if ctx.Err() != nil || !slices.ContainsFunc(b.workloads, func(s string) bool { return s == name || s == set.name || s == allPeerSets }) {
 				continue
 			}
 			if workloads == nil {
@@ -319,7 +332,8 @@ type storedEntity struct {
 
 // peerCollection describes the data of a collection and of the equivalent tables.
 type peerCollection struct {
-	name, settings string
+	name, settings string // without settings, the collection keeps its defaults
+	path           string // where entities are posted, if that differs from the name
 	count          int
 	connections    int // number of concurrent loaders; 0 creates the entities in order
 	entity         func(dst []byte, n uint64) []byte
@@ -406,7 +420,12 @@ func (c peerCollection) batchSize() int { return min(250, 100_000/len(c.entity(n
 // fill creates the collection and its entities in Trellis.
 func (c peerCollection) fill(ctx context.Context, app client.Application) ([]storedEntity, error) {
 	var existing client.Page
-	if err := errors.Join(harness.Send(ctx, app, http.MethodPut, c.name+"/_settings", c.settings, nil), harness.Send(ctx, app, http.MethodGet, c.name, "", &existing)); err != nil {
+	if c.settings != "" {
+		if err := harness.Send(ctx, app, http.MethodPut, c.name+"/_settings", c.settings, nil); err != nil {
+			return nil, err
+		}
+	}
+	if err := harness.Send(ctx, app, http.MethodGet, c.name, "", &existing); err != nil {
 		return nil, err
 	}
 	if len(existing.Entities) > 0 {
@@ -422,7 +441,7 @@ func (c peerCollection) fill(ctx context.Context, app client.Application) ([]sto
 				Errors   json.RawMessage
 			}
 			body := workload.Entities{Append: c.entity}.AppendBatch(nil, uint64(first), uint64(last))
-			if err := caller.Call(ctx, http.MethodPost, app.Path(c.name), body, cryptorand.Text(), &created); err != nil {
+			if err := caller.Call(ctx, http.MethodPost, app.Path()+"/"+cmp.Or(c.path, c.name), body, cryptorand.Text(), &created); err != nil {
 				return err
 			}
 			if copy(stored[first:last], created.Entities) != last-first {

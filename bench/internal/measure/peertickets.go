@@ -110,6 +110,15 @@ func (h *helpdesk) ticket(n int) ticket {
 	}
 }
 
+// randomTicket returns the number of a ticket of the large tenant.
+func (h *helpdesk) randomTicket(rng *rand.Rand) int {
+	for {
+		if n := rng.IntN(h.count); h.account(n) == largeTenant {
+			return n
+		}
+	}
+}
+
 // ticketsOf returns the tickets of an account, newest first.
 func (h *helpdesk) ticketsOf(account int) (tickets []ticket) {
 	for n := h.count - 1; n >= 0; n-- {
