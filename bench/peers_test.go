@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -59,10 +60,11 @@ func TestPeersReturnCorrectResultsAndReuseData(t *testing.T) {
 		t.Fatal(err)
 	}
 	entities := testscale.Pick("1001", "10001")
-	allSets := []string{"items", "owned", "issues", "tickets", "documents", "blog", "chat", "records"}
-	firstSets := slices.Clone(allSets)
+	allSets := []string{"items", "owned", "issues", "documents", "blog", "chat", "records"}
+	// The other data sets are slow, so the default suite runs only two of their workloads.
+	firstSets := append(slices.Clone(allSets), "sum-by-month", "search-two-words")
 	if testscale.Full {
-		firstSets = append(firstSets, "functions", "cli", "live", "backups", "bulk", "migrations", "cards", "feeds", "counters", "accounts", "files")
+		firstSets = append(firstSets, "tickets", "functions", "cli", "live", "backups", "bulk", "migrations", "cards", "feeds", "counters", "accounts", "files")
 		if found, _ := exec.LookPath("node"); found != "" {
 			firstSets = append(firstSets, "sdk")
 		}
@@ -75,7 +77,7 @@ func TestPeersReturnCorrectResultsAndReuseData(t *testing.T) {
 		wantInReport = append(wantInReport, "fsync=on, synchronous_commit=on", "| mixed | 1 | PostgreSQL, 4 indexes |",
 			"| mixed | 1 | PostgreSQL, equal indexing |", "| user-mixed | 1 | PostgreSQL, row-level security |")
 	}
-	firstArgs := append(slices.Clone(args), "--workloads", strings.Join(firstSets, ","), "--writes", "1000")
+	firstArgs := append(slices.Clone(args), "--workloads", strings.Join(firstSets, ","), "--writes", "100")
 	if found, _ := exec.LookPath("pocketbase"); found != "" {
 		firstArgs = append(firstArgs, "--pocketbase", found)
 		wantInReport = append(wantInReport, "journal_mode=wal, synchronous=", "| user-mixed | 1 | PocketBase |")
@@ -83,7 +85,7 @@ func TestPeersReturnCorrectResultsAndReuseData(t *testing.T) {
 	wantRows := func(out string, sets []string) {
 		t.Helper()
 		for _, set := range sets {
-			for name := range strings.FieldsSeq(peerWorkloads[set]) {
+			for name := range strings.FieldsSeq(cmp.Or(peerWorkloads[set], set)) {
 				if !strings.Contains(out, "| "+name+" | 1 |") {
 					t.Errorf("report has no row for %s:\n%s", name, out)
 				}

@@ -8,7 +8,10 @@ const { App } = await import(`data:text/javascript,${encodeURIComponent(source)}
 const app = new App(url, { token })
 
 async function plain(path, options) {
-  const response = await fetch(`${url}/${path}`, { headers: { Authorization: `Bearer ${token}` }, ...options })
+  const response = await fetch(`${url}/${path}`, {
+    headers: { Authorization: `Bearer ${token}` },
+    ...options,
+  })
   return (await response.json()).entities
 }
 
@@ -18,7 +21,8 @@ const requests = {
   'sdk create': (ticket) => app.collection('new_tickets').create(ticket),
   'fetch get': (id) => plain(`tickets/${id}`),
   'fetch page': () => plain('tickets?limit=20&ql=order+by+opened+desc'),
-  'fetch create': (ticket) => plain('new_tickets', { method: 'POST', body: JSON.stringify(ticket) }),
+  'fetch create': (ticket) =>
+    plain('new_tickets', { method: 'POST', body: JSON.stringify(ticket) }),
 }
 
 for await (const line of createInterface({ input: process.stdin })) {
