@@ -15,8 +15,10 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/spf13/pflag"
 
 	"github.com/trellisdb/trellis/bench/internal/client"
@@ -39,12 +41,30 @@ var peerSets = []struct {
 	{"items", itemWorkloads, (*peerBench).openItems},
 	{"owned", ownedWorkloads, (*peerBench).openOwned},
 	{"issues", []string{"null", "max", "week", "offset", "search-letter", "search-word", "order", "count", "team-list", "team-sorted"}, (*peerBench).openIssues},
+	{"tickets", ticketWorkloads, (*peerBench).openTickets},
 	{"documents", []string{"update-text"}, (*peerBench).openDocuments},
 	{"blog", []string{"feed-few", "feed-many", "action"}, (*peerBench).openBlog},
 	{"chat", []string{"room-few", "room-many", "post-few", "post-many", "live-post", "live-join"}, (*peerBench).openChat},
 	{"records", []string{"list", "range", "sorted", "intersection", "union", "pattern", "function", "mutation", "stream", "window"}, (*peerBench).openRecords},
 	{"vectors", []string{"near-team", "near-all"}, (*peerBench).openVectors},
+	{"embeddings", []string{"near-scan", "near-hnsw"}, (*peerBench).openEmbeddings},
+	{"functions", functionWorkloads, (*peerBench).openFunctions},
+	{"http2", []string{"http2-get", "http2-page"}, (*peerBench).openHTTP2},
+	{"sdk", []string{"sdk-get", "sdk-page", "sdk-create"}, (*peerBench).openSDK},
+	{"cli", []string{"cli-call", "cli-export"}, (*peerBench).openCLI},
+	{"live", []string{"live-page", "live-aggregate"}, (*peerBench).openLive},
+	{"backups", []string{"backup"}, (*peerBench).openBackup},
+	{"bulk", bulkWorkloads, (*peerBench).openBulk},
+	{"migrations", []string{"migrate-set", "migrate-handler"}, (*peerBench).openMigrations},
+	{"cards", cardWorkloads, (*peerBench).openCards},
+	{"feeds", []string{"feed-read", "feed-post"}, (*peerBench).openFeeds},
+	{"counters", []string{"counter-read", "counter-add"}, (*peerBench).openCounters},
+	{"accounts", []string{"sign-in"}, (*peerBench).openSignIn},
+	{"files", []string{"download", "upload"}, (*peerBench).openFiles},
 }
+
+// allPeerSets is the value of --workloads that selects every data set.
+const allPeerSets = "all"
 
 // maxWarmingRound is the maximum duration of the unmeasured round that warms the caches.
 const maxWarmingRound = 10 * time.Second
@@ -59,25 +79,39 @@ type peerBench struct {
 	entities, rounds int
 	workloads        []string
 	settle           time.Duration
+	writes           float64
 
 	postgres   *postgres.Server   // nil without --postgres
 	pocketBase *pocketbase.Server // nil without --pocketbase
+	session    *pgconn.PgConn     // for serial workloads that bypass the handler; nil without --postgres
 	other      *peerBench         // nil without --against
+
+	superuserToken string // see [peerBench.signInSuperuser]
+	// tlsArguments creates one certificate for all servers, because a process loads its roots once.
+	tlsArguments func() ([]string, error)
 
 	// Several data sets share these applications. They are opened once, because each sign-in hashes
 	// a password.
 	tracker   *issueTracker
 	community *community
+	helpdesk  *helpdesk
 }
 
 // peerWorkload is a workload of Trellis and its baseline. The baseline requests go to PostgreSQL if
 // sql is set, and otherwise to Trellis. They may be nil.
 type peerWorkload struct {
-	trellis, baseline peerRequests
+	trellis, baseline peerLoad
 	peers             []peerSide // baselines on servers that are already running
 	sql               string
-	description       string  // describes a baseline that is not PostgreSQL
-	rate              float64 // requests per second; 0 for a closed loop
+	description       string      // describes a baseline that is not PostgreSQL
+	rate              float64     // requests per second; 0 for a closed loop
+	excludesHandler   bool        // whether the CPU time of PostgreSQL omits that of its HTTP handler
+	changes           peerChanges // requests for --writes, if the workload supports it
+	server            *peerServer // replaces the first node as the measured server, if not nil
+	serial            bool        // whether the workload uses one connection, regardless of --connections
+	// operations, if not 0, makes the workload a serial job. A measurement then has this number of
+	// operations, and its CPU time includes the background work that follows them.
+	operations uint64
 	// around, if not nil, prepares each measurement, calls measure and cleans up.
 	around func(ctx context.Context, isBaseline bool, measure func() error) error
 }
@@ -91,7 +125,8 @@ type peerServer struct {
 // peerSide is one of the systems in a comparison, with its requests for the workload.
 type peerSide struct {
 	peerServer
-	requests peerRequests
+	requests peerLoad
+	changes  peerRequests // nil if the workload does not support --writes
 }
 
 // peerRequests returns a request and the expected response. Its argument previous is the last
@@ -99,23 +134,29 @@ type peerSide struct {
 type peerRequests func(rng *rand.Rand, previous []byte) ([]byte, expectedValues)
 
 func (b *peerBench) Flags(f *pflag.FlagSet) {
+	var sets []string
+	for _, set := range peerSets {
+		sets = append(sets, set.name)
+	}
 	b.measureFlags(f, 3*time.Second, time.Second, 64)
 	f.StringVar(&b.postgresBin, "postgres", "", "directory that contains the programs initdb and postgres (default: measure only Trellis)")
 	f.StringVar(&b.pocketBaseBin, "pocketbase", "", "PocketBase binary to measure on the data set owned")
 	f.StringVar(&b.against, "against", "", "server binary that replaces the baseline of every workload")
 	f.IntVar(&b.entities, "entities", 100_000, "number of entities in each large collection")
 	f.IntVar(&b.rounds, "rounds", 3, "number of measured rounds, which follow one round that warms the caches; 0 only loads the data")
-	f.StringSliceVar(&b.workloads, "workloads", []string{"items"}, "workloads to run; the data sets items, owned, issues, documents, blog, chat, records and vectors select all of their workloads")
+	f.StringSliceVar(&b.workloads, "workloads", []string{"items"}, "workloads or data sets to run, or all; the data sets are "+strings.Join(sets, ", "))
+	f.Float64Var(&b.writes, "writes", 0, "random tickets to change per second while the data set tickets is measured; their CPU time is subtracted")
 	f.DurationVar(&b.settle, "settle", 2*time.Minute, "maximum time to wait until the servers are idle, before each measurement")
 	f.Uint64Var(&b.operations, "operations", 0, "maximum number of requests in each measurement (default: no limit)")
 }
 
 func (b *peerBench) Prepare(context.Context) error {
-	var names []string
+	names := []string{allPeerSets}
 	for _, set := range peerSets {
 		names = append(append(names, set.name), set.workloads...)
 	}
 	err := b.validate(between("entities", b.entities, 1000, itemScores), atLeast("rounds", b.rounds, 0),
+		checkFlag("writes", b.writes, b.writes == 0 || (b.writes >= 1 && b.writes <= 10_000), "0, or between 1 and 10000"),
 		checkFlag("against", b.against, b.against == "" || b.postgresBin+b.pocketBaseBin == "", "empty with --postgres or --pocketbase"),
 		checkFlag("pocketbase", b.pocketBaseBin, b.pocketBaseBin == "" || slices.ContainsFunc(b.workloads, selectsOwned), "empty unless --workloads selects from the data set owned"))
 	for _, name := range b.workloads {
@@ -160,6 +201,11 @@ func (b *peerBench) Run(ctx context.Context) (err error) {
 			return fmt.Errorf("start PostgreSQL: %w", err)
 		}
 		defer b.postgres.Stop()
+		b.session, err = b.postgres.Connect(ctx)
+		if err != nil {
+			return err
+		}
+		defer b.session.Close(ctx) //nolint:errcheck // no transaction is open
 		b.note("PostgreSQL", "%s; %s; behind a minimal HTTP handler", b.postgres.Version, b.postgres.Durability)
 	}
 	if b.pocketBaseBin != "" {
@@ -170,6 +216,7 @@ func (b *peerBench) Run(ctx context.Context) (err error) {
 		defer b.pocketBase.Stop()
 		b.note("PocketBase", "%s; request log disabled; %s", b.pocketBase.Version, b.pocketBase.Durability)
 	}
+	b.tlsArguments = sync.OnceValues(b.TLSArguments)
 	if b.against != "" {
 		other := *b
 		if other.TestCluster, err = b.StartSibling(ctx, "against", func(c *harness.TestCluster) { c.Binary = b.against }); err != nil {
@@ -180,11 +227,14 @@ func (b *peerBench) Run(ctx context.Context) (err error) {
 	}
 	r := &report.Peers{}
 	r.Head = b.table.Head
+	if b.other == nil {
+		r.Targets = peerTargets
+	}
 	var failures error
 	for _, set := range peerSets {
 		var workloads, others map[string]peerWorkload
 		for _, name := range set.workloads {
-			if ctx.Err() != nil || (!slices.Contains(b.workloads, set.name) && !slices.Contains(b.workloads, name)) {
+			if ctx.Err() != nil || !slices.ContainsFunc(b.workloads, func(s string) bool { return s == name || s == set.name || s == allPeerSets }) {
 				continue
 			}
 			if workloads == nil {
@@ -240,64 +290,6 @@ func treeUsage(pids ...int) func() []server.Usage {
 	}
 }
 
-// compare measures a workload and its baselines alternately, and adds the results to r. With
-// --against, the baseline is other, the same workload on the other build.
-func (b *peerBench) compare(ctx context.Context, r *report.Peers, name string, w, other peerWorkload) error {
-	if b.rounds == 0 {
-		return b.waitUntilIdle(ctx)
-	}
-	sides := append([]peerSide{{peerServer{"Trellis", b.Apps[0].Addr, nil}, w.trellis}}, w.peers...)
-	switch {
-	case b.other != nil:
-		sides = append(sides, peerSide{peerServer{"against", b.other.Apps[0].Addr, b.other.FirstNodeUsage}, other.trellis})
-	case w.baseline == nil:
-	case w.sql == "":
-		b.note("baseline of "+name, "Trellis, %s", w.description)
-		sides = append(sides, peerSide{peerServer{"baseline", b.Apps[0].Addr, nil}, w.baseline})
-	case b.postgres != nil:
-		handler, err := b.startSQLHandler(ctx, "PostgreSQL", w.sql, "")
-		if err != nil {
-			return err
-		}
-		defer handler.stop()
-		sides = append(sides, peerSide{handler.peerServer, w.baseline})
-	}
-	for _, connections := range b.connections {
-		for round := range b.rounds + 1 {
-			b.Seed++ // Repeated keys would be cached, so each round has its own seed.
-			rows, err := rotate(round, sides, func(s peerSide) (row report.Row, err error) {
-				m := measurement{name: name, label: s.label, plan: b.plan(connections), usage: s.usage, worker: s.requests.workers(s.addr, b.Seed)}
-				m.plan.Rate = w.rate
-				if round == 0 {
-					m.plan.Duration = min(m.plan.Duration, maxWarmingRound)
-				}
-				measure := func() (err error) {
-					if err = b.waitUntilIdle(ctx); err == nil {
-						row, err = b.measureStrictly(ctx, m)
-					}
-					return err
-				}
-				switch isBaseline := s.label != sides[0].label; {
-				case w.around == nil:
-					err = measure()
-				case isBaseline && b.other != nil:
-					err = other.around(ctx, false, measure)
-				default:
-					err = w.around(ctx, isBaseline, measure)
-				}
-				return row, err
-			})
-			if err != nil {
-				return err
-			}
-			if round > 0 {
-				r.AddRound(rows)
-			}
-		}
-	}
-	return nil
-}
-
 // workers returns a constructor for workers that send the requests and check every response.
 func (next peerRequests) workers(addr string, seed uint64) func(int) load.Worker {
 	return func(connection int) load.Worker {
@@ -340,7 +332,8 @@ type storedEntity struct {
 
 // peerCollection describes the data of a collection and of the equivalent tables.
 type peerCollection struct {
-	name, settings string
+	name, settings string // without settings, the collection keeps its defaults
+	path           string // where entities are posted, if that differs from the name
 	count          int
 	connections    int // number of concurrent loaders; 0 creates the entities in order
 	entity         func(dst []byte, n uint64) []byte
@@ -427,7 +420,12 @@ func (c peerCollection) batchSize() int { return min(250, 100_000/len(c.entity(n
 // fill creates the collection and its entities in Trellis.
 func (c peerCollection) fill(ctx context.Context, app client.Application) ([]storedEntity, error) {
 	var existing client.Page
-	if err := errors.Join(harness.Send(ctx, app, http.MethodPut, c.name+"/_settings", c.settings, nil), harness.Send(ctx, app, http.MethodGet, c.name, "", &existing)); err != nil {
+	if c.settings != "" {
+		if err := harness.Send(ctx, app, http.MethodPut, c.name+"/_settings", c.settings, nil); err != nil {
+			return nil, err
+		}
+	}
+	if err := harness.Send(ctx, app, http.MethodGet, c.name, "", &existing); err != nil {
 		return nil, err
 	}
 	if len(existing.Entities) > 0 {
@@ -443,7 +441,7 @@ func (c peerCollection) fill(ctx context.Context, app client.Application) ([]sto
 				Errors   json.RawMessage
 			}
 			body := workload.Entities{Append: c.entity}.AppendBatch(nil, uint64(first), uint64(last))
-			if err := caller.Call(ctx, http.MethodPost, app.Path(c.name), body, cryptorand.Text(), &created); err != nil {
+			if err := caller.Call(ctx, http.MethodPost, app.Path()+"/"+cmp.Or(c.path, c.name), body, cryptorand.Text(), &created); err != nil {
 				return err
 			}
 			if copy(stored[first:last], created.Entities) != last-first {

@@ -118,6 +118,9 @@ func connect(ctx context.Context, dir string) (*pgconn.PgConn, error) {
 	return pgconn.Connect(ctx, "port=5432 user=postgres dbname=postgres host='"+host+"'")
 }
 
+// Connect opens a connection as the superuser. The caller must close it.
+func (s *Server) Connect(ctx context.Context) (*pgconn.PgConn, error) { return connect(ctx, s.Dir) }
+
 // PID returns the ID of the process that is the parent of all other server processes.
 func (s *Server) PID() int { return s.cmd.Process.Pid }
 
@@ -143,10 +146,14 @@ func (s *Server) Load(ctx context.Context, table, script string, rows io.Reader)
 // Prewarm reads a table into the shared buffers. A sequential scan does not keep a table there if
 // it is larger than a quarter of them.
 func (s *Server) Prewarm(ctx context.Context, table string) error {
+	return s.Exec(ctx, "create extension if not exists pg_prewarm; select pg_prewarm('"+table+"')")
+}
+
+// Exec runs a script on a new connection, and discards its results.
+func (s *Server) Exec(ctx context.Context, script string) error {
 	conn, err := connect(ctx, s.Dir)
 	if err != nil {
 		return err
 	}
-	err = conn.Exec(ctx, "create extension if not exists pg_prewarm; select pg_prewarm('"+table+"')").Close()
-	return errors.Join(err, conn.Close(ctx))
+	return errors.Join(conn.Exec(ctx, script).Close(), conn.Close(ctx))
 }
