@@ -10,14 +10,15 @@ import (
 	"slices"
 )
 
-// Interval is the number of units between two ticks. A loop iteration, a call and 64 bytes of a
-// bulk memory operation each cost one unit.
+// Interval is the number of units between two ticks. A loop iteration, a call of a checked function
+// and 64 bytes of a bulk memory operation each cost one unit. Small functions that cannot recurse
+// are not checked; see [callGraph].
 const Interval = 16384
 
 // Names of the mutable i32 globals that the rewritten module exports.
 const (
 	Depth      = "meter_depth"       // number of calls in progress
-	DepthLimit = "meter_depth_limit" // set by the host; a deeper call causes a tick
+	DepthLimit = "meter_depth_limit" // set by the host; a deeper checked call causes a tick
 )
 
 const (
@@ -30,16 +31,16 @@ const (
 )
 
 // Rewrite returns a module that calls the imported function named tick, of type () -> i32, every
-// [Interval] units and whenever [Depth] exceeds [DepthLimit]. It returns an error for every
-// instruction that it cannot meter. That includes tail calls, which a runtime may implement as
-// ordinary calls that the depth would not count.
+// [Interval] units and before [Depth] exceeds [DepthLimit] by more than [maxUncheckedCalls]. It
+// returns an error for every instruction that it cannot meter. That includes tail calls, which a
+// runtime may implement as ordinary calls that the depth would not count.
 func Rewrite(wasm []byte, tick string) ([]byte, error) {
 	const header = "\x00asm\x01\x00\x00\x00"
 	if !bytes.HasPrefix(wasm, []byte(header)) {
 		return nil, errors.New("invalid WebAssembly header")
 	}
 	r, out := &reader{data: wasm[len(header):]}, []byte(header)
-	var tickIndex, globals uint64
+	var tickIndex, imports, globals uint64
 	var hasTick, hasGlobals, hasExports bool
 	for len(r.data) > 0 {
 		id, body := r.byte(), r.vector()
@@ -48,7 +49,8 @@ func Rewrite(wasm []byte, tick string) ([]byte, error) {
 		case sectionCustom:
 			continue
 		case sectionImport:
-			for i, n := uint64(0), s.uint(); i < n && s.err == nil; i++ {
+			imports = s.uint()
+			for i := uint64(0); i < imports && s.err == nil; i++ {
 				s.vector()
 				if string(s.vector()) == tick {
 					tickIndex, hasTick = i, true
@@ -71,12 +73,10 @@ func Rewrite(wasm []byte, tick string) ([]byte, error) {
 				return nil, fmt.Errorf("module must have globals, exports and the import %q", tick)
 			}
 			p := newProbes(tickIndex, globals)
-			n := s.uint()
-			body = binary.AppendUvarint(nil, n)
-			for ; n > 0 && s.err == nil; n-- {
-				f := &reader{data: s.vector()}
-				body = append(body, vector(p.instrument(f))...)
-				s.fail(f.err)
+			graph := readCallGraph(s, imports)
+			body = binary.AppendUvarint(nil, uint64(len(graph.functions)))
+			for i := range graph.functions {
+				body = append(body, vector(p.instrument(&graph.functions[i]))...)
 			}
 		}
 		r.fail(s.err)
@@ -88,8 +88,8 @@ func Rewrite(wasm []byte, tick string) ([]byte, error) {
 	return out, nil
 }
 
-// probes holds the instruction sequences that are inserted into every function.
-type probes struct{ entry, loop, bulk, beforeCall, afterCall []byte }
+// probes holds the instruction sequences that are inserted into functions.
+type probes struct{ check, loop, bulk, beforeCall, afterCall []byte }
 
 func newProbes(tick, firstGlobal uint64) probes {
 	fuel := firstGlobal
@@ -105,7 +105,7 @@ func newProbes(tick, firstGlobal uint64) probes {
 	}
 	tickIf := slices.Concat([]byte{opIf, typeVoid}, indexed(opConst, Interval), set(fuel), indexed(opCall, tick), []byte{opDrop, opEnd})
 	return probes{
-		entry:      slices.Concat(spend(one), get(depth), get(limit), []byte{opGreater, opOr}, tickIf),
+		check:      slices.Concat(spend(one), get(depth), get(limit), []byte{opGreater, opOr}, tickIf),
 		loop:       slices.Concat(spend(one), tickIf),
 		bulk:       slices.Concat(set(length), get(length), spend(slices.Concat(get(length), []byte{opConst, 6, opShift})), tickIf),
 		beforeCall: slices.Concat(get(depth), one, []byte{opAdd}, set(depth)),
@@ -113,51 +113,24 @@ func newProbes(tick, firstGlobal uint64) probes {
 	}
 }
 
-// instrument returns the function body in r with the probes inserted.
-func (p probes) instrument(r *reader) []byte {
-	start := r.data
-	consumed := func() []byte { return start[:len(start)-len(r.data)] }
-	for n := r.uint(); n > 0 && r.err == nil; n-- { // local variables
-		r.uint()
-		r.byte()
+// instrument returns the body of f with the probes inserted.
+func (p probes) instrument(f *function) []byte {
+	out := slices.Clone(f.locals)
+	if f.isChecked {
+		out = append(out, p.check...)
 	}
-	out := slices.Concat(consumed(), p.entry)
-	for len(r.data) > 0 {
-		start = r.data
+	for r := (&reader{data: f.code}); len(r.data) > 0; {
+		in := r.instruction()
 		var before, after []byte
-		switch op := r.byte(); {
-		case op == opLoop:
-			r.skipNumbers(1)
+		switch {
+		case in.op == opLoop:
 			after = p.loop
-		case op == opCall, op == opCallIndirect:
-			r.skipNumbers(1 + uint64(op-opCall))
+		case in.op == opCall, in.op == opCallIndirect:
 			before, after = p.beforeCall, p.afterCall
-		case op == 0x02, op == opIf, op == 0x0c, op == 0x0d, op >= 0x20 && op <= 0x26, op >= 0x3f && op <= 0x42, op == 0xd0, op == 0xd2:
-			r.skipNumbers(1)
-		case op == 0x0e: // br_table
-			r.skipNumbers(r.uint() + 1)
-		case op >= 0x28 && op <= 0x3e: // loads and stores
-			r.skipNumbers(2)
-		case op == 0x1c: // typed select
-			r.vector()
-		case op == 0x43: // f32.const
-			r.take(4)
-		case op == 0x44: // f64.const
-			r.take(8)
-		case op == 0xfc:
-			switch sub := r.uint(); {
-			case sub <= 7: // saturating conversions
-			case sub == 10, sub == 11: // memory.copy and memory.fill
-				r.skipNumbers(12 - sub)
-				before = p.bulk
-			default:
-				r.fail(fmt.Errorf("unsupported opcode 0xfc %d", sub))
-			}
-		case op <= 1, op == 0x05, op == opEnd, op == 0x0f, op == opDrop, op == 0x1b, op >= 0x45 && op <= 0xc4, op == 0xd1:
-		default:
-			r.fail(fmt.Errorf("unsupported opcode %#x", op))
+		case in.isBulk:
+			before = p.bulk
 		}
-		out = append(append(append(out, before...), consumed()...), after...)
+		out = append(append(append(out, before...), in.code...), after...)
 	}
 	return out
 }

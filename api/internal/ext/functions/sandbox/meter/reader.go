@@ -2,6 +2,7 @@ package meter
 
 import (
 	"encoding/binary"
+	"fmt"
 	"io"
 )
 
@@ -54,4 +55,50 @@ func (r *reader) skipNumbers(n uint64) {
 			n--
 		}
 	}
+}
+
+// instruction is an instruction with its immediate arguments.
+type instruction struct {
+	op     byte
+	code   []byte
+	callee uint64 // for opCall
+	isBulk bool   // whether it is memory.copy or memory.fill
+}
+
+// instruction reads an instruction. It fails for one that cannot be metered.
+func (r *reader) instruction() instruction {
+	start := r.data
+	in := instruction{op: r.byte()}
+	switch op := in.op; {
+	case op == opCall:
+		in.callee = r.uint()
+	case op == opCallIndirect:
+		r.skipNumbers(2)
+	case op == 0x02, op == opLoop, op == opIf, op == 0x0c, op == 0x0d, op >= 0x20 && op <= 0x26, op >= 0x3f && op <= 0x42, op == 0xd0, op == 0xd2:
+		r.skipNumbers(1)
+	case op == 0x0e: // br_table
+		r.skipNumbers(r.uint() + 1)
+	case op >= 0x28 && op <= 0x3e: // loads and stores
+		r.skipNumbers(2)
+	case op == 0x1c: // typed select
+		r.vector()
+	case op == 0x43: // f32.const
+		r.take(4)
+	case op == 0x44: // f64.const
+		r.take(8)
+	case op == 0xfc:
+		switch sub := r.uint(); {
+		case sub <= 7: // saturating conversions
+		case sub == 10, sub == 11: // memory.copy and memory.fill
+			r.skipNumbers(12 - sub)
+			in.isBulk = true
+		default:
+			r.fail(fmt.Errorf("unsupported opcode 0xfc %d", sub))
+		}
+	case op <= 1, op == 0x05, op == opEnd, op == 0x0f, op == opDrop, op == 0x1b, op >= 0x45 && op <= 0xc4, op == 0xd1:
+	default:
+		r.fail(fmt.Errorf("unsupported opcode %#x", op))
+	}
+	in.code = start[:len(start)-len(r.data)]
+	return in
 }
