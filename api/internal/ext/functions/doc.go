@@ -48,7 +48,6 @@
 //     programs.go caches deployments.
 //   - Queries and mutations: transaction.go, reads.go and writes.go implement the data operations,
 //     commit.go the retry loop, contention.go the queues, and leader.go the move to the leader.
-//     lazy.go selects the entities that JavaScript parses only on use.
 //   - Hooks: hooks.go runs them, and hookedwrites.go applies them to the writes of a mutation.
 //   - Actions and endpoints: action.go, endpoint.go, endpointstream.go and fetch.go.
 //   - Queued calls: schedule.go adds them, runner.go starts them, queued.go and email.go run them,

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
-	"strconv"
 
 	"github.com/trellisdb/trellis/api/internal/ext/functions/sandbox"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
@@ -139,7 +137,7 @@ func (tx *transaction) read(_ context.Context, c *collection, in *request) ([]by
 	for i, e := range result.Entities {
 		result.Entities[i].JSON = withNumbers(e.JSON, c.unnumbered[e.ID])
 	}
-	return encodePage(&result, tx.bytesRead <= maxLazyBytes), nil
+	return encodePage(&result), nil
 }
 
 // addPending makes a query on a collection see the transaction's writes to it. The entities are
@@ -365,10 +363,8 @@ func (tx *transaction) runConnected(call *entities.Call, c *collection, in *requ
 	return page, cmp.Or(failed, err)
 }
 
-// encodePage returns the fields of a REST response that the SDK reads from a page. If allowLazy is
-// set, the list has only the length of each entity that [appendLazy] accepts. The total length and
-// the text of these entities then precede the object. Lengths are in UTF-16 code units.
-func encodePage(r *entities.Result, allowLazy bool) []byte {
+// encodePage returns the fields of a REST response that the SDK reads from a page.
+func encodePage(r *entities.Result) []byte {
 	if r.Rows != nil {
 		return fmt.Appendf(nil, `{"rows":%s,"more":%t}`, r.Rows, r.More)
 	}
@@ -376,29 +372,12 @@ func encodePage(r *entities.Result, allowLazy bool) []byte {
 	for _, e := range r.Entities {
 		size += len(e.JSON) + 1
 	}
-	var text, lazy []byte
-	if allowLazy {
-		lazy = make([]byte, 0, size)
-	} else {
-		text = make([]byte, 0, size)
-	}
-	text = append(text, `{"entities":[`...)
-	lazyLength := 0
+	text := append(make([]byte, 0, size), `{"entities":[`...)
 	for i, e := range r.Entities {
 		if i > 0 {
 			text = append(text, ',')
 		}
-		start := len(lazy)
-		if allowLazy {
-			lazy = appendLazy(lazy, e.JSON)
-		}
-		if len(lazy) == start {
-			text = append(text, e.JSON...)
-			continue
-		}
-		length := utf16Length(lazy[start:])
-		text = strconv.AppendInt(text, int64(length), 10)
-		lazyLength += length
+		text = append(text, e.JSON...)
 	}
 	text = append(text, ']')
 	if r.Cursor != "" {
@@ -407,9 +386,5 @@ func encodePage(r *entities.Result, allowLazy bool) []byte {
 	if r.Total != nil {
 		text = fmt.Appendf(text, `,"total":%d`, *r.Total)
 	}
-	text = append(text, '}')
-	if lazyLength == 0 {
-		return text
-	}
-	return slices.Concat([]byte(strconv.Itoa(lazyLength)), lazy, text)
+	return append(text, '}')
 }

@@ -10,8 +10,8 @@ import {
   takes,
   takesQuery,
 } from 'trellis:arguments'
-import { encode, parseJSON, send } from 'trellis:core'
-import { numbered, toLazyEntity, toTruncatedEntity } from 'trellis:entity'
+import { encode, send } from 'trellis:core'
+import { numbered, toTruncatedEntity } from 'trellis:entity'
 import { Aggregate, Ql, Query, entityBody as checkedBody, ql } from 'trellis:sdk'
 
 const systemProperties = ['uuid', 'type', 'created', 'modified', 'metadata', 'file-metadata']
@@ -73,24 +73,13 @@ export function received(entity) {
   return toTruncatedEntity(entity, truncated)
 }
 
-// Parses the result of encodePage in reads.go.
-function parsePage(response) {
-  let end = response.indexOf('{')
-  const lazyLength = Number(response.slice(0, end))
-  const page = parseJSON(response.slice(end + lazyLength))
-  page.entities = page.entities?.map((item) => {
-    if (typeof item !== 'number') return received(item)
-    end += item
-    return toLazyEntity(response.slice(end - item, end))
-  })
-  return page
-}
-
 // Replaces the SDK's HTTP client. The path of a query is an object that identifies its source.
 const transport = {
   send(method, source, { query }) {
     delete query.strict // The host is always strict.
-    return send('read', { ...source, ...query }, parsePage)
+    const page = send('read', { ...source, ...query })
+    page.entities = page.entities?.map(received)
+    return page
   },
   get feed() {
     throw new TypeError('A function cannot subscribe: call app.live() in the client')

@@ -1,8 +1,8 @@
 // Definitions and encoding that all kinds of functions share.
-import { host } from 'trellis:host'
+import { exchange } from 'trellis:host'
 
 // The bundle runs after this module and can replace JSON.parse, which must not affect entities.
-export const parseJSON = JSON.parse
+const parseJSON = JSON.parse
 
 export class Rejection extends Error {
   constructor(reason, message = reason, options) {
@@ -49,9 +49,8 @@ export const transactionContext = unavailable({
     'exists only in actions and endpoints: a mutation can start an action with ctx.schedule()',
 })
 
-// Maps the proxy of each entity to { properties, text, encoded }, which can be encoded much faster.
-// See LazyEntity in entity.js for text and encoded.
-export const entityStates = new WeakMap()
+// Maps the proxy of each truncated entity to the properties that it has loaded.
+export const loadedProperties = new WeakMap()
 
 // Replaces a large value in a copy of a truncated entity. Every operation on it throws.
 export const omitted = new Proxy({}, new Proxy({}, { get: () => rejectOmitted }))
@@ -65,22 +64,12 @@ function rejectOmitted(_, name) {
 
 // Like JSON.stringify, but throws for a value that it would silently drop or replace.
 export function encode(body) {
-  const texts = []
-  let placeholder // It is random, so that no data can contain it.
-  const json = JSON.stringify(body, function (key, value) {
+  return JSON.stringify(body, function (key, value) {
     const type = typeof value
     if (type === 'string' || type === 'boolean') return value
     if (type === 'number' && Number.isFinite(value)) return value
-    const state = entityStates.get(value)
-    if (state) {
-      // A toJSON method that objects or arrays inherit also applies to nested values.
-      if (!state.text || 'toJSON' in texts) {
-        state.encoded = true
-        return state.text ? state.dropText() : state.properties
-      }
-      texts.push(state.text)
-      return (placeholder ??= host('$random', '12'))
-    }
+    const properties = loadedProperties.get(value)
+    if (properties) return properties
     if (value === omitted && this.metadata?.truncated) return undefined
     let problem
     if (value === null) problem = this[key] instanceof Date && 'an invalid Date'
@@ -94,15 +83,16 @@ export function encode(body) {
       throw new TypeError(`Invalid value${key && ` of "${key}"`}: JSON cannot hold ${problem}`)
     return value
   })
-  let next = 0
-  return placeholder ? json.replaceAll(`"${placeholder}"`, () => texts[next++]) : json
 }
+
+export const encodeResult = (result) => encode(result) ?? 'null'
 
 // Calls a host operation whose request and response are JSON. A response that starts with "!" is a
 // hook's Rejection of a write, or an error that names a property.
-export function send(op, request, parse = parseJSON) {
-  const response = host(op, JSON.stringify(request))
-  if (response[0] !== '!') return parse(response)
+export function send(op, request) {
+  const response = exchange(op, request, JSON.stringify)
+  if (typeof response !== 'string') return response
+  if (response[0] !== '!') return parseJSON(response)
   const [reason, message, property] = JSON.parse(response.slice(1))
   if (reason) throw new Rejection(reason, message, { property })
   throw Object.assign(new Error(message), { property })
@@ -110,7 +100,7 @@ export function send(op, request, parse = parseJSON) {
 
 // Calls run with the caller and the arguments, and reports its result or Rejection to the host.
 export async function respond(run) {
-  const { user, admin, args } = JSON.parse(host('start', ''))
+  const { user, admin, args } = send('start', null)
   let result
   try {
     result = await run({ user, admin }, args)
@@ -119,5 +109,5 @@ export async function respond(run) {
     send('reject', { reason: error.reason, message: error.message, property: error.property })
     return
   }
-  host('return', encode(result) ?? 'null')
+  exchange('return', result, encodeResult)
 }

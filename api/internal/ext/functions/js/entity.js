@@ -1,6 +1,5 @@
-// Entities behave like plain objects. Only those that a read has truncated, or has not parsed yet,
-// are proxies.
-import { entityStates, omitted, parseJSON, send } from 'trellis:core'
+// Entities are plain objects, except for those that a read has truncated, which are proxies.
+import { loadedProperties, omitted, send } from 'trellis:core'
 
 // These keys enclose those of a truncated entity. Only a copy, such as { ...post }, visits symbols.
 const copyStart = Symbol()
@@ -56,98 +55,7 @@ export function toTruncatedEntity(properties, truncated) {
       return [copyStart, ...Reflect.ownKeys(properties), copyEnd]
     },
   })
-  entityStates.set(entity, { properties, text: null, encoded: false })
-  return entity
-}
-
-// The engine copies the descriptor that a trap returns, so one object can serve all properties.
-const sharedDescriptor = { value: null, writable: true, enumerable: true, configurable: true }
-
-// The proxy handler and the state of an entity that is parsed on first use. The proxy's target is
-// empty. It keeps the entity's text, which encode copies, until the code may have changed it.
-class LazyEntity {
-  constructor(text) {
-    this.properties = null
-    this.text = text
-    this.encoded = false // whether encode has passed the properties to JSON.stringify
-  }
-
-  // Returns the properties for an operation that can change them.
-  dropText() {
-    this.properties ??= parseJSON(this.text)
-    this.text = null
-    return this.properties
-  }
-
-  // Moves the properties to the target, removes the traps, and returns the target. The language
-  // allows some operations, such as freezing, only if the target has the properties.
-  fill(target) {
-    const former = this.dropText()
-    this.properties = Object.defineProperties(target, Object.getOwnPropertyDescriptors(former))
-    // If the caller is a toJSON method, JSON.stringify continues to read the former object.
-    if (this.encoded)
-      for (const name of Object.keys(former))
-        Object.defineProperty(former, name, { get: () => target[name] })
-    Object.setPrototypeOf(this, null)
-    return target
-  }
-
-  get(target, name) {
-    if (name in target)
-      this.dropText() // An inherited getter can modify the properties.
-    else if (!this.properties) {
-      if (name === 'then' || name === 'toJSON') return undefined
-      this.properties = parseJSON(this.text)
-    }
-    const value = this.properties[name]
-    if (typeof value === 'object') this.text = null // The code can modify a nested value.
-    return value
-  }
-
-  set(target, name, value, receiver) {
-    const involvesPrototype = name in target || entityStates.get(receiver) !== this
-    if (involvesPrototype) return Reflect.set(this.fill(target), name, value, receiver)
-    this.dropText()[name] = value
-    return true
-  }
-
-  has(_, name) {
-    return Reflect.has(this.dropText(), name)
-  }
-
-  deleteProperty(_, name) {
-    return Reflect.deleteProperty(this.dropText(), name)
-  }
-
-  ownKeys() {
-    return Reflect.ownKeys(this.dropText())
-  }
-
-  getOwnPropertyDescriptor(_, name) {
-    const properties = this.text ? this.dropText() : this.properties
-    if (!Object.hasOwn(properties, name)) return undefined
-    sharedDescriptor.value = properties[name]
-    return sharedDescriptor
-  }
-
-  defineProperty(target, name, descriptor) {
-    return Reflect.defineProperty(this.fill(target), name, descriptor)
-  }
-
-  preventExtensions(target) {
-    return Reflect.preventExtensions(this.fill(target))
-  }
-
-  setPrototypeOf(target, prototype) {
-    return Reflect.setPrototypeOf(this.fill(target), prototype)
-  }
-}
-
-// Returns an entity for JSON text from appendLazy in lazy.go.
-export function toLazyEntity(text) {
-  const state = new LazyEntity(text)
-  const entity = new Proxy({}, state)
-  entityStates.set(entity, state)
+  loadedProperties.set(entity, properties)
   return entity
 }
 

@@ -88,21 +88,42 @@ func (r *Run) dropStack(export string) {
 	}
 }
 
-// hostCall serves the host function. Its arguments are (name, name length, this, argc, argv).
+// hostCall serves the host function. Its arguments are (name, name length, this, argc, argv). The
+// guest passes an operation and a payload. For "exchange" in js/prelude.js, it also passes the
+// prototypes of objects and arrays, and the payload and the result may then be plain data.
 func (r *Run) hostCall(args []uint64) uint64 {
-	if r.inHost || args[3] != 2 {
+	in, isExchange := r.instance, args[3] == 4
+	if r.inHost || (args[3] != 2 && !isExchange) {
 		abortOn(fmt.Errorf("%w: the host function takes two strings and is not reentrant", ErrMisuse))
 	}
 	r.inHost = true
-	argv := r.instance.slice(args[4], 8)
-	op := r.readString(binary.LittleEndian.Uint32(argv), maxNameBytes, "")
-	payload := r.readString(binary.LittleEndian.Uint32(argv[4:]), MaxPayloadBytes, op)
-	var result string
+	argument := func(i uint64) uint64 { return in.uint32At(args[4] + 4*i) }
+	op := r.readString(argument(0), maxNameBytes, "")
 	var handle uint64
+	if data := in.valueAt(argument(1)); isExchange && data.tag() == tagObject {
+		encoder := jsonEncoder{run: r, op: op, objectPrototype: in.valueAt(argument(2)), arrayPrototype: in.valueAt(argument(3))}
+		if payload, ok := encoder.encode(data); ok {
+			handle = r.serve(op, payload, true)
+		} else {
+			handle = in.newHandle(tagged(tagUndefined, 0))
+		}
+	} else {
+		handle = r.serve(op, r.readString(argument(1), MaxPayloadBytes, op), isExchange)
+	}
+	r.memory.scratch = 0
+	abortOn(r.Check())
+	r.inHost = false
+	return handle
+}
+
+// serve runs an operation. It returns a handle to the result, or 0 after it has thrown an error. If
+// parses is set, the result may be parsed JSON instead of a string.
+func (r *Run) serve(op, payload string, parses bool) uint64 {
+	var result string
 	var err error
 	switch {
 	case op == "$module":
-		handle = r.evalModule(payload)
+		return r.evalModule(payload)
 	case strings.HasPrefix(op, "$"):
 		result, err = r.builtin(op, payload)
 	case r.options.Host == nil:
@@ -113,14 +134,15 @@ func (r *Run) hostCall(args []uint64) uint64 {
 	var thrown ThrowError
 	if errors.As(err, &thrown) {
 		r.throw(string(thrown))
-	} else if handle == 0 {
-		abortOn(err)
-		handle = r.instance.newString(result)
+		return 0
 	}
-	r.memory.scratch = 0
-	abortOn(r.Check())
-	r.inHost = false
-	return handle
+	abortOn(err)
+	if parses {
+		if handle := r.parseJSON(result); handle != 0 {
+			return handle
+		}
+	}
+	return r.instance.newString(result)
 }
 
 // scratchBytes returns an upper bound on the memory for serving op with a payload of n bytes.
@@ -140,16 +162,13 @@ func scratchBytes(op string, n int) int {
 
 // readString copies a string out of the guest, after charging the memory that op needs for it. It
 // rejects other values, because converting them would run guest code.
-func (r *Run) readString(handle uint32, limit uint64, op string) string {
+func (r *Run) readString(handle, limit uint64, op string) string {
 	in := r.instance
-	if in.call("qjs_is_string", uint64(handle)) == 0 {
+	if in.call("qjs_is_string", handle) == 0 {
 		abortOn(fmt.Errorf("%w: arguments must be strings", ErrMisuse))
 	}
-	address := in.call("qjs_get_string_len", uint64(handle), in.handles.scratch+16)
-	if address == 0 {
-		abortOn(ErrMemory)
-	}
-	length := uint64(binary.LittleEndian.Uint32(in.slice(in.handles.scratch+16, 4)))
+	address := allocated(in.call("qjs_get_string_len", handle, in.handles.scratch+scratchLength))
+	length := in.uint32At(in.handles.scratch + scratchLength)
 	if length > limit {
 		abortOn(fmt.Errorf("%w: a string must be at most %d bytes (got %d)", ErrMisuse, limit, length))
 	}
@@ -205,7 +224,7 @@ func (r *Run) loadModule(args []uint64) uint64 {
 	case gateModule:
 		source = gateSource
 	case hostModule:
-		source = "export const { host, inspect, describe, require, preload } = globalThis.__host; delete globalThis.__host"
+		source = "export const { host, exchange, inspect, describe, require, preload } = globalThis.__host; delete globalThis.__host"
 	default:
 		source = r.program.source.Library.Modules[name]
 	}

@@ -160,7 +160,7 @@ func (m *linearMemory) Reallocate(size uint64) []byte {
 func (m *linearMemory) Free() {}
 
 // handles are addresses in linear memory that stay valid in a snapshot.
-type handles struct{ enter, undefined, scratch uint64 }
+type handles struct{ context, enter, undefined, scratch uint64 }
 
 // instance is an instantiated engine. Its methods that call the guest panic if the guest traps.
 type instance struct {
@@ -169,7 +169,7 @@ type instance struct {
 	ctx       context.Context
 	module    api.Module
 	memory    linearMemory
-	functions map[string]api.Function
+	functions map[string]*export
 	handles   handles
 
 	stackIsZero bool // whether the stack of an idle instance needs no clearing
@@ -214,7 +214,7 @@ func (r *Run) instantiate(ctx context.Context, size int) (err error) {
 	if err != nil {
 		return err
 	}
-	in := &instance{engine: e, run: r, functions: map[string]api.Function{}}
+	in := &instance{engine: e, run: r, functions: map[string]*export{}}
 	in.memory = linearMemory{instance: in, mapping: mapping, size: size}
 	in.ctx = context.WithValue(context.Background(), instanceKey{}, in)
 	r.instance = in
@@ -245,21 +245,32 @@ func (in *instance) close() {
 	in.engine.instances.Add(-1)
 }
 
-// call calls an export whose parameters and result are i32.
+// export is an exported function, which has its own native stack and is not reentrant.
+type export struct {
+	function  api.Function
+	stack     [6]uint64 // arguments and result
+	isRunning bool
+}
+
+// call calls an export whose result, if it has one, is an i32.
 func (in *instance) call(name string, args ...uint64) uint64 {
-	// A function is not reentrant, so it is not in the cache while it runs.
+	return uint64(uint32(in.call64(name, args...)))
+}
+
+// call64 calls an export whose result is an i64.
+func (in *instance) call64(name string, args ...uint64) uint64 {
 	f := in.functions[name]
-	if f == nil {
-		f = in.module.ExportedFunction(name)
+	if f == nil || f.isRunning {
+		f = &export{function: in.module.ExportedFunction(name)}
+		in.functions[name] = f
 	}
-	in.functions[name] = nil
-	var stack [6]uint64
-	copy(stack[:], args)
-	if err := f.CallWithStack(in.ctx, stack[:]); err != nil {
+	copy(f.stack[:], args)
+	f.isRunning = true
+	if err := f.function.CallWithStack(in.ctx, f.stack[:]); err != nil {
 		panic(err)
 	}
-	in.functions[name] = f
-	return uint64(uint32(stack[0]))
+	f.isRunning = false
+	return f.stack[0]
 }
 
 // slice returns a range of linear memory that the guest has specified.
@@ -270,12 +281,14 @@ func (in *instance) slice(address, length uint64) []byte {
 	return in.memory.mapping[address : address+length]
 }
 
+// allocate returns the address of size bytes on the guest's heap.
+func (in *instance) allocate(size int) uint64 {
+	return allocated(in.call("malloc", uint64(min(size, MaxMemoryBytes))))
+}
+
 // cString copies s and a NUL byte to the guest's heap.
 func (in *instance) cString(s string) uint64 {
-	address := in.call("malloc", uint64(min(len(s), MaxMemoryBytes)+1))
-	if address == 0 {
-		abortOn(ErrMemory)
-	}
+	address := in.allocate(len(s) + 1)
 	b := in.slice(address, uint64(len(s)+1))
 	b[copy(b, s)] = 0
 	return address
@@ -315,7 +328,7 @@ func (in *instance) initialize() {
 	in.call("qjs_set_max_stack_size", 0) // The guest could catch the engine's own overflow error.
 	in.call("qjs_set_module_loader", 1)
 	in.call("qjs_set_promise_rejection_handler", 1)
-	in.handles = handles{undefined: in.call("qjs_get_undefined"), scratch: in.call("malloc", 32)}
+	in.handles = handles{context: in.call("qjs_get_context_ptr"), undefined: in.call("qjs_get_undefined"), scratch: in.allocate(scratchSize)}
 }
 
 // boot initializes the engine and runs the prelude.

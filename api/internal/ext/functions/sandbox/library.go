@@ -12,8 +12,8 @@ import (
 type Library struct {
 	// Modules maps names to ES modules. It must contain "trellis:main", whose default export is the
 	// function that [Run.Call] calls. Other names must be "trellis" or start with "trellis:". The
-	// modules can import each other, "trellis:bundle", and {host, inspect, describe, require,
-	// preload} from "trellis:host".
+	// modules can import each other, "trellis:bundle", and {host, exchange, inspect, describe,
+	// require, preload} from "trellis:host".
 	Modules map[string]string
 	// Precompiled lists modules that are compiled once, together with their imports, instead of in
 	// every load. They must not import "trellis:bundle", even indirectly. They still run in each load.

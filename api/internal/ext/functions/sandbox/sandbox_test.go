@@ -24,12 +24,12 @@ func TestMain(m *testing.M) {
 var testLibrary = &Library{
 	Precompiled: []string{"trellis"},
 	Modules: map[string]string{
-		"trellis":      `export { host } from 'trellis:host'`,
+		"trellis":      `export { host, exchange } from 'trellis:host'`,
 		"trellis:main": `import { host } from 'trellis:host'; import run from 'trellis:bundle'; export default async (op, code) => host('result', String(await run(code)))`,
 	},
 }
 
-const evalBundle = `import { host } from 'trellis'; export default code => eval(code)`
+const evalBundle = `import { host, exchange } from 'trellis'; export default code => eval(code)`
 
 // newEngine returns an engine that must have released all memory at the end of the test.
 func newEngine(tb testing.TB, memory int64) *Engine {

@@ -12,6 +12,27 @@ function host(op, payload = '', ErrorType = Error) {
   }
 }
 
+const objectPrototype = Object.prototype
+const arrayPrototype = Array.prototype
+
+// exchange is like host(op, encode(data)), but Go encodes plain data much faster, so encode must be
+// equivalent to JSON.stringify for such data. Go also parses most responses that are JSON objects
+// or arrays. If the result is a string, it has not been parsed.
+function exchange(op, data, encode) {
+  const inheritsToJSON = 'toJSON' in arrayPrototype || 'toJSON' in objectPrototype
+  const mayBePlain = typeof data === 'object' && data !== null && !inheritsToJSON
+  let payload = mayBePlain ? data : wellFormed(encode(data))
+  for (;;) {
+    try {
+      const response = rawHost(op, payload, objectPrototype, arrayPrototype)
+      if (response !== undefined) return response
+    } catch (message) {
+      throw new Error(message)
+    }
+    payload = wellFormed(encode(data))
+  }
+}
+
 // causes lists the chain of an error's causes, which may be circular. It omits a message that the
 // previous error already includes.
 function causes({ message, cause }, depth = 0) {
@@ -49,7 +70,7 @@ function fail(thrown) {
 // install defines the globals and returns the function through which Go enters the guest.
 function install() {
   defineGlobals()
-  globalThis.__host = { host, inspect, describe, require, preload }
+  globalThis.__host = { host, exchange, inspect, describe, require, preload }
   let main
   async function load() {
     await import('trellis:host')

@@ -1,4 +1,4 @@
-// structuredClone. It reads through proxies, because entities are proxies.
+// structuredClone. It reads through proxies, because truncated entities are proxies.
 
 const errorTypes = [EvalError, RangeError, ReferenceError, SyntaxError, TypeError, URIError]
 const kindOf = (value) => Object.prototype.toString.call(value).slice(8, -1)
