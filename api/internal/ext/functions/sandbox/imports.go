@@ -83,7 +83,7 @@ func (r *Run) invokeWith(args ...uint64) {
 
 // dropStack frees the native stack that an export may have grown, because a run pays for only one.
 func (r *Run) dropStack(export string) {
-	if r.nativeStack > 0 {
+	if r.mustDropStacks() {
 		delete(r.instance.functions, export)
 	}
 }

@@ -173,6 +173,7 @@ type instance struct {
 	handles   handles
 
 	stackIsZero bool // whether the stack of an idle instance needs no clearing
+	keptStack   int  // charge for the native stacks of an idle instance
 
 	stackPointer, depth api.Global
 	depthLimit          api.MutableGlobal
@@ -192,6 +193,7 @@ func (r *Run) instantiate(ctx context.Context, size int) (err error) {
 	e.mu.Unlock()
 	if r.instance != nil {
 		r.instance.run = r
+		r.nativeStack = r.instance.keptStack
 		if !r.instance.stackIsZero {
 			clearSparse(r.instance.memory.bytes()[:stackBytes])
 		}
@@ -235,7 +237,7 @@ func (in *instance) grow(size int) {
 	in.module.Memory().Grow((uint32(size) - in.module.Memory().Size()) / pageBytes)
 }
 
-func (in *instance) footprint() int64 { return int64(in.memory.size + instanceOverhead) }
+func (in *instance) footprint() int64 { return int64(in.memory.size + instanceOverhead + in.keptStack) }
 
 func (in *instance) close() {
 	if in.module != nil {

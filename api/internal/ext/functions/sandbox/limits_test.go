@@ -1,9 +1,11 @@
 package sandbox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"runtime"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -167,5 +169,21 @@ func TestNativeStacksAreCharged(t *testing.T) {
 	defer r.Close()
 	if err := r.Call(t.Context(), "", `(async () => { const f = n => n && 1 + f(n - 1); f(1900); await 0; f(1900) })()`); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestIdleInstanceKeepsOnlyShallowStacks(t *testing.T) {
+	e := newEngine(t, 512<<20)
+	p, err := load(e, 1, Bundle{Code: `const f = n => n && 1 + f(n - 1); export default depth => f(Number(depth))`})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var initial int64
+	for _, step := range []struct{ depth, want int }{{0, 0}, {depthStep, maxKeptStack}, {0, maxKeptStack}, {2 * depthStep, 0}} {
+		_, err := evaluate(p, time.Minute, strconv.Itoa(step.depth))
+		initial = cmp.Or(initial, e.cachedBytes())
+		if got := e.cachedBytes() - initial; err != nil || got != int64(step.want) {
+			t.Errorf("depth %d: got %d more bytes and error %v; want %d", step.depth, got, err, step.want)
+		}
 	}
 }

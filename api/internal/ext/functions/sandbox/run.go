@@ -70,7 +70,7 @@ type Run struct {
 	inHost      bool
 	cpuMark     time.Duration // reading of the thread's CPU clock
 	sliceStart  time.Time
-	nativeStack int // bytes charged for the native stack
+	nativeStack int // bytes charged for the native stack; see maxKeptStack
 }
 
 // Start returns a new run, which the caller must close. A background run waits for memory here,
@@ -167,7 +167,7 @@ func (r *Run) enter(ctx context.Context, f func()) (err error) {
 		if p := recover(); p != nil {
 			r.err = r.classify(p)
 		}
-		if r.nativeStack > 0 {
+		if r.mustDropStacks() {
 			clear(r.instance.functions) // Each function retains the native stack that it has grown.
 			r.nativeStack = 0
 		}
@@ -186,7 +186,7 @@ func (r *Run) enter(ctx context.Context, f func()) (err error) {
 	r.parked, r.memory.linear = false, r.instance.memory.size
 	r.startClock()
 	abortOn(r.Check())
-	r.instance.depthLimit.Set(depthStep)
+	r.instance.depthLimit.Set(uint64(depthStep + r.nativeStack/frameBytes))
 	f()
 	abortOn(r.err)
 	return nil
@@ -235,6 +235,7 @@ func (r *Run) freeInstance() {
 	r.err = ErrClosed
 	e.mu.Lock()
 	if reusable && p.image == r.image && len(p.idle) < 4*fairshare.NumCPU {
+		r.instance.keptStack = r.nativeStack
 		e.idleBytes += r.instance.footprint()
 		// Only Linux guarantees that returned pages read as zero.
 		r.instance.run = nil

@@ -15,6 +15,9 @@ const (
 	// step is part of instanceOverhead.
 	depthStep  = 50
 	frameBytes = 10 << 10
+	// maxKeptStack is the charge up to which an instance keeps its native stacks for the next run.
+	// Ordinary code exceeds the first step, and growing the stacks again would slow down each run.
+	maxKeptStack = depthStep * frameBytes
 )
 
 // threadCPU returns the CPU time of the current thread. Unlike elapsed time, it does not advance
@@ -93,6 +96,12 @@ func (r *Run) BlockCounted(f func()) error {
 		f()
 		r.cpu += threadCPU() - start
 	})
+}
+
+// mustDropStacks reports whether the native stacks are too large to keep after a call. A background
+// run keeps only the first step, because it may wait for a long time.
+func (r *Run) mustDropStacks() bool {
+	return r.nativeStack > maxKeptStack || (r.nativeStack > 0 && r.options.Background)
 }
 
 // tick is called by the metered module.
