@@ -137,7 +137,7 @@ func TestHostilePayloads(t *testing.T) {
 		`t.get('a')`, `t.all()`, `t.connected('a', 'b').all()`, `t.create({})`, `t.update('a', {})`, `t.upsert('a', {})`, `t.delete('a')`, `t.add('a', {})`,
 		`t.connect('a', 'b', t.ref('a'))`, `t.disconnect('a', 'b', t.ref('a'))`, `ctx.teams.create({})`, `ctx.teams.setMember('a', 'b', 'c')`,
 	} {
-		s.Fails(resttest.Rejected, "done", s.Eval("write", `const t = c('things'), real = JSON.stringify
+		s.Fails(resttest.Rejected, "done", s.Eval("write", viaStringify+`const t = c('things'), real = JSON.stringify
 			for (const payload of `+string(list)+`) {
 				JSON.stringify = (value, replacer) => replacer ? real(value, replacer) : payload
 				await `+op+`.catch(() => {})
@@ -145,7 +145,7 @@ func TestHostilePayloads(t *testing.T) {
 			JSON.stringify = real; throw new Rejection('done')`))
 	}
 	for _, end := range []string{`return 1`, `throw new Rejection('a')`} {
-		s.Fails(resttest.FunctionFailed, "invalid call", s.Eval("write", `JSON.stringify = () => '{'; `+end))
+		s.Fails(resttest.FunctionFailed, "invalid call", s.Eval("write", viaStringify+`JSON.stringify = () => '{'; `+end))
 	}
 }
 
@@ -155,7 +155,7 @@ var attacks = []string{
 	`var a=[];for(;;)a.push(new Uint8Array(1<<24))`, `'x'.repeat(1e9).toUpperCase().length`,
 	`try{(function f(n){return f(n+1)+1})(0)}catch(e){}`, `JSON.parse('['.repeat(5e5))`, `eval('('.repeat(3e5))`,
 	`var p={};for(var i=0;i<2e4;i++)p=new Proxy(p,{});p.x`, `function*g(){yield*g()};[...g()]`, `var a=[];a.push(a);a.flat(Infinity)`, `new RegExp('(?:'.repeat(1e5))`,
-	`JSON.stringify=()=>({toString(){return c('a').get('b')}});await c('a').get('b')`, `await new Promise(()=>{})`,
+	viaStringify + `JSON.stringify=()=>({toString(){return c('a').get('b')}});await c('a').get('b')`, `await new Promise(()=>{})`,
 	`await import('trellis:host')`, `for(;;)await c('a').create({})`, `for(;;)await c('a').get('b')`,
 	`Array.prototype.indexOf.call({length:2**53-1},1)`,
 	`for(;;){}`, `for(;;){try{for(;;){}}catch(e){}}`, `/^(?=a)(a+)+\1$/.test('a'.repeat(60)+'b')`, `'a'.repeat(8e6).indexOf('a'.repeat(4e6)+'b')`,

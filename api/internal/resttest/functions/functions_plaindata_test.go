@@ -20,6 +20,10 @@ export const read = query(async (ctx, { name, byGuest }) => {
   return byGuest ? { toJSON: () => result } : result
 })`
 
+// viaStringify makes the guest encode even plain data, so that code can forge a payload by
+// replacing JSON.stringify.
+const viaStringify = `Object.defineProperty(Object.prototype, 'toJSON', {writable: true});`
+
 // awkwardMembers has members that JavaScript reproduces exactly, and members that it does not.
 var awkwardMembers = []string{
 	`"a":"x"`, `"a":"é€😀"`, `"a":"\u2028"`, `"a":"q\"\\\n,]}:$&$1"`, `"a":"\u0001"`, `"a":"\u00e9"`, `"a":"\/"`, `"a":"\ud800"`,

@@ -167,7 +167,7 @@ func TestTransactions(t *testing.T) {
 			{js(`await c('notes').find~select count(*)~.all()`), resttest.FunctionFailed, "Use aggregate"},
 			{`return 'x'.repeat(70000)`, resttest.FunctionFailed, "result"},
 			{`await new Promise(() => {})`, resttest.FunctionFailed, "never settles"},
-			{`JSON.stringify = () => '{"collection":"things","bodies":[7]}'; await c('things').delete('x')`, resttest.FunctionFailed, "not found"},
+			{viaStringify + `JSON.stringify = () => '{"collection":"things","bodies":[7]}'; await c('things').delete('x')`, resttest.FunctionFailed, "not found"},
 			{`throw new Rejection('no')`, "400 rejected", "no"},
 		} {
 			s.Fails(c[1], c[2], s.Eval("write", lost+c[0]))
