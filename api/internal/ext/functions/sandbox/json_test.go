@@ -138,10 +138,12 @@ func FuzzExchangeParsesLikeParse(f *testing.F) {
 }
 
 func TestExchangeFreesItsValues(t *testing.T) {
-	const code = `for (let i = 0; i < 200; i++) {
-  const text = String(i).padEnd(4000, 'é')
-  for (const last of [1, '\ud800', { get a() { return text } }])
-    exchange('keep', [{ [text]: [text, last] }], JSON.stringify)
+	// Each text is a new string, and together they exceed the free heap.
+	const code = `const padding = 'x'.repeat(8000)
+for (let i = 0; i < 80; i++) {
+  const text = padding + i
+  exchange('keep', [{ [text]: [text] }])
+  exchange('keep', [{ get a() { return text } }], () => '[{"a":["' + text + '",1e999]}]')
 }`
 	_, hasGrown, err := evaluateKeeping(evaluator(t, newEngine(t, 512<<20), 1), "", code)
 	if err != nil || hasGrown {
