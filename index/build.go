@@ -160,25 +160,51 @@ func (b *builder) addOmissions() {
 // sortEntries sorts the entries by key. If several entries have the same key, it keeps the entry
 // with the smallest value.
 func (s *Set) sortEntries() {
-	slices.SortFunc(s.entries, func(a, b Entry) int {
-		if c := bytes.Compare(a.Key, b.Key); c != 0 {
-			return c
+	s.sortByKey(s.entries)
+	kept := 0
+	for i := range s.entries {
+		e := &s.entries[i]
+		if kept == 0 || !bytes.Equal(s.entries[kept-1].Key, e.Key) {
+			if kept < i {
+				s.entries[kept] = *e
+			}
+			kept++
+			continue
 		}
 		// Two entries can have the same key and value but different Text fields. Break the tie in
 		// favor of the entry that was added first, so that all replicas keep the same entry.
-		return cmp.Or(bytes.Compare(a.Value, b.Value), cmp.Compare(a.start, b.start))
-	})
-	kept := 0
-	for i := range s.entries {
-		if kept > 0 && bytes.Equal(s.entries[kept-1].Key, s.entries[i].Key) {
-			s.entries[kept-1].repeated = true
-			continue
+		best := &s.entries[kept-1]
+		if cmp.Or(bytes.Compare(e.Value, best.Value), cmp.Compare(e.start, best.start)) < 0 {
+			*best = *e
 		}
-		s.entries[kept] = s.entries[i]
-		kept++
+		best.repeated = true
 	}
 	clear(s.entries[kept:])
 	s.entries = s.entries[:kept]
+}
+
+// sortByKey sorts entries by key. It sorts their positions first, because an entry is large.
+func (s *Set) sortByKey(entries []Entry) {
+	order := slices.Grow(s.order[:0], len(entries))[:len(entries)]
+	for i := range order {
+		order[i] = uint32(i)
+	}
+	s.sorter.Sort(order, func(i uint32) []byte { return entries[i].Key })
+	// Rotate each cycle of the permutation. A position that is its own source is done.
+	for first := range uint32(len(order)) {
+		if order[first] == first {
+			continue
+		}
+		displaced, to := entries[first], first
+		for from := order[to]; from != first; from = order[to] {
+			entries[to], order[to] = entries[from], to
+			to = from
+		}
+		entries[to], order[to] = displaced, to
+	}
+	if cap(order) <= maxKeptEntries {
+		s.order = order
+	}
 }
 
 // propertyID returns the ID of the property at path. It returns false if the property must not be
@@ -368,11 +394,20 @@ func (b *builder) addComposites() {
 		}
 	}
 	// The earlier entries are sorted. Of those, only search entries belong after composite keys.
-	for first > 0 && keys.KindOf(b.set.entries[first-1].Key) > keys.KindComposite {
-		first--
+	entries := b.set.entries
+	if first == len(entries) {
+		return
 	}
-	tail := b.set.entries[first:]
-	slices.SortFunc(tail, func(a, b Entry) int { return bytes.Compare(a.Key, b.Key) })
+	b.set.sortByKey(entries[first:])
+	search := first
+	for search > 0 && keys.KindOf(entries[search-1].Key) > keys.KindComposite {
+		search--
+	}
+	if search < first { // Three reversals swap the two parts.
+		slices.Reverse(entries[search:first])
+		slices.Reverse(entries[first:])
+		slices.Reverse(entries[search:])
+	}
 }
 
 // components appends to dst the entity's values for one of the properties of a composite index.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 
 	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/internal/keysort"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
@@ -77,6 +78,9 @@ type Set struct {
 	compositeBytes int
 	builder        builder
 	skipped        skippedValues
+	terms          termSet
+	sorter         keysort.Sorter
+	order          []uint32 // buffer for sortByKey
 
 	omittedRequired string
 	invalidKey      *entity.Constraint

@@ -48,12 +48,47 @@ const (
 	maxSearchBytes = 64 << 10
 )
 
+// maxKeptTerms is the number of terms above which a termSet frees its memory. It is small because
+// the time to clear a map depends on its capacity.
+const maxKeptTerms = 256
+
+// termSet is a set of search terms that reuses its memory. The zero value is an empty set.
+type termSet struct {
+	list []string // in the order of insertion
+	seen map[string]struct{}
+	text []byte // storage for the terms
+}
+
+// add adds a copy of a term, unless it is a duplicate.
+func (t *termSet) add(term []byte) {
+	if _, isDuplicate := t.seen[string(term)]; isDuplicate {
+		return
+	}
+	if t.seen == nil {
+		t.seen = map[string]struct{}{}
+	}
+	start := len(t.text)
+	t.text = append(t.text, term...)
+	stored := unsafeString(t.text[start:])
+	t.seen[stored] = struct{}{}
+	t.list = append(t.list, stored)
+}
+
+func (t *termSet) reset() {
+	if len(t.list) > maxKeptTerms {
+		*t = termSet{}
+	}
+	clear(t.seen)
+	clear(t.list)
+	t.list, t.text = t.list[:0], t.text[:0]
+}
+
 // searchCollector collects the distinct search words of one property. It implements [Visitor].
 type searchCollector struct {
 	path    string
 	symbols bool // see [entity.Constraint.Symbols]
 	meter   *work.Meter
-	words   map[string]struct{}
+	words   *termSet
 	bytes   int
 	// exceeded is set if a string was skipped for lack of budget. A failed charge costs nothing, so
 	// later, smaller charges can still succeed.
@@ -61,7 +96,7 @@ type searchCollector struct {
 }
 
 func (c *searchCollector) overflows() bool {
-	return len(c.words) > maxSearchWords || c.bytes > maxSearchBytes
+	return len(c.words.list) > maxSearchWords || c.bytes > maxSearchBytes
 }
 
 // Scalar implements [Visitor].
@@ -84,24 +119,17 @@ func (c *searchCollector) Scalar(path []byte, v *entity.Value) {
 		}
 		if word.IsRun {
 			for gram := range Grams(word.Text) {
-				c.add(gram)
+				c.words.add(gram)
 			}
 		} else {
-			c.words[string(word.Text)] = struct{}{}
+			c.words.add(word.Text)
 			if word.MayHaveVariants() {
-				word.EachVariant(true, c.add)
+				word.EachVariant(true, c.words.add)
 			}
 		}
 		if c.overflows() {
 			return
 		}
-	}
-}
-
-// add adds a term, without allocating if it is a duplicate.
-func (c *searchCollector) add(term []byte) {
-	if _, ok := c.words[string(term)]; !ok {
-		c.words[string(term)] = struct{}{}
 	}
 }
 
@@ -112,17 +140,19 @@ func (*searchCollector) Point([]byte, float64, float64) {}
 // An entity with too much text instead gets one entry for the empty word, and every search
 // evaluates it.
 func (s *Set) addSearch(c *Collection, k *entity.Constraint, e *entity.Entity) error {
-	found := searchCollector{path: k.Properties[0], symbols: k.Symbols, meter: c.Meter, words: map[string]struct{}{}}
+	found := searchCollector{path: k.Properties[0], symbols: k.Symbols, meter: c.Meter, words: &s.terms}
+	defer s.terms.reset()
 	if err := FlattenPaths(e.JSON, k.Properties, &found, c.Meter); err != nil {
 		return err
 	}
+	words := s.terms.list
 	if found.overflows() {
-		found.words = map[string]struct{}{"": {}}
+		words = []string{""}
 	}
-	if found.exceeded || !c.Meter.Charge(work.Of(len(found.words), priceEntry+keys.MaxWord*priceEntryByte)) {
+	if found.exceeded || !c.Meter.Charge(work.Of(len(words), priceEntry+keys.MaxWord*priceEntryByte)) {
 		return work.ErrExceeded
 	}
-	for word := range found.words { // The order is irrelevant, because the set is sorted later.
+	for _, word := range words {
 		start := len(s.arena)
 		s.arena = keys.AppendTail(keys.AppendWord(keys.AppendSearch(s.arena, c.Partition, c.App, c.Storage, k.Number), word), e.Seq)
 		s.add(start, len(s.arena))

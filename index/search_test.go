@@ -101,9 +101,9 @@ func TestOneAccentDoesNotMultiplyTheSearchCost(t *testing.T) {
 }
 
 func searchTerms(text string, symbols bool) []string {
-	c := searchCollector{symbols: symbols, words: map[string]struct{}{}}
+	c := searchCollector{symbols: symbols, words: new(termSet)}
 	c.Scalar(nil, &entity.Value{String: casefold.String(text)})
-	return slices.Sorted(maps.Keys(c.words))
+	return slices.Sorted(maps.Keys(c.words.seen))
 }
 
 // The terms and their prices are part of the replication protocol.
@@ -161,7 +161,7 @@ func BenchmarkSearchTerms(b *testing.B) {
 			var meter work.Meter
 			value := entity.Value{String: strings.Repeat(text, 20)}
 			for b.Loop() {
-				c := searchCollector{meter: &meter, words: map[string]struct{}{}}
+				c := searchCollector{meter: &meter, words: new(termSet)}
 				c.Scalar(nil, &value)
 			}
 			b.ReportMetric(float64(meter.Used())/float64(b.N), "units/op")
