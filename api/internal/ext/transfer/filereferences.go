@@ -259,7 +259,7 @@ func (rr *referenceRows) lookUp(ctx context.Context, r *entity.Reference, condit
 	}
 	set.request.Limit = 2
 	var id []byte
-	err = set.each(ctx, "", func(e *entity.Entity) error {
+	err = set.each(ctx, func(e *entity.Entity) error {
 		if id != nil {
 			return errSeveralTargets(r, strings.TrimPrefix(condition, "where "))
 		}

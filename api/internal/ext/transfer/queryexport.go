@@ -8,6 +8,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/projection"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/ext/transfer/export"
 	"github.com/trellisdb/trellis/api/internal/ext/transfer/rows"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/api/schema"
@@ -43,7 +44,8 @@ func (h *Handlers) ExportQuery(req *wire.Request, app *wire.Application, collect
 		nextCursor, err := f.page(req.Context(), "", w.Survey)
 		return exportFile{f.request.From.Name + format.Extension(), format.MediaType(), func(ctx context.Context, out io.Writer) error {
 			if format != rows.JSON && nextCursor != "" {
-				if err := f.each(ctx, nextCursor, w.Survey); err != nil {
+				w = f.newWriter(format, layout)
+				if err := f.each(ctx, w.Survey); err != nil {
 					return err
 				}
 			}
@@ -51,7 +53,7 @@ func (h *Handlers) ExportQuery(req *wire.Request, app *wire.Application, collect
 			if _, err := out.Write(line); err != nil {
 				return err
 			}
-			err := f.each(ctx, "", func(e *entity.Entity) (err error) {
+			err := f.each(ctx, func(e *entity.Entity) (err error) {
 				if line, err = w.Append(line[:0], e); err == nil {
 					_, err = out.Write(line)
 				}
@@ -203,20 +205,26 @@ func (f *resultSet) page(ctx context.Context, cursor string, visit func(*entity.
 		return "", err
 	}
 	for i := range page.Rows {
-		e, err := f.reduce(&page.Rows[i].Entity)
-		if err != nil {
-			return "", err
-		}
-		if err := visit(e); err != nil {
+		if err := f.visitReduced(&page.Rows[i].Entity, visit); err != nil {
 			return "", err
 		}
 	}
 	return page.Cursor, nil
 }
 
-// each calls visit for every entity, starting at cursor.
-func (f *resultSet) each(ctx context.Context, cursor string, visit func(*entity.Entity) error) (err error) {
-	for ctx.Err() == nil {
+// each calls visit for every entity, which is valid only until visit returns.
+func (f *resultSet) each(ctx context.Context, visit func(*entity.Entity) error) (err error) {
+	// The pages of a query copy their entities, so scan a whole collection directly.
+	r := &f.request
+	if r.Query.Where == nil && len(r.Query.Order) == 0 && r.From.ID != 0 {
+		return export.EachEntity(f.view, r.App, r.From.ID, func(e *entity.Entity) error {
+			if ctx.Err() != nil {
+				return context.Cause(ctx)
+			}
+			return f.visitReduced(e, visit)
+		})
+	}
+	for cursor := ""; ctx.Err() == nil; {
 		cursor, err = f.page(ctx, cursor, visit)
 		if err != nil {
 			return err
@@ -226,4 +234,13 @@ func (f *resultSet) each(ctx context.Context, cursor string, visit func(*entity.
 		}
 	}
 	return context.Cause(ctx)
+}
+
+// visitReduced calls visit with the selected columns of an entity.
+func (f *resultSet) visitReduced(e *entity.Entity, visit func(*entity.Entity) error) error {
+	e, err := f.reduce(e)
+	if err != nil {
+		return err
+	}
+	return visit(e)
 }

@@ -256,14 +256,8 @@ func Settings(collection string, s *entity.Settings) *transfer.Settings {
 	return exported
 }
 
-// entities writes the entities of a collection, oldest first. It iterates backward because the
-// storage keys sort newest first.
+// entities writes the entities of a collection, oldest first.
 func (e *exporter) entities(c *storage.Collection) (err error) {
-	id, err := e.view.StorageOf(e.App, c.ID)
-	if err != nil {
-		return err
-	}
-	lower, upper := keys.EntityRange(e.view.Partition(), e.App, id)
 	var grants *storage.Iterator // nil unless the collection's entities can have permissions and credentials
 	if typ := schema.Default(c.Name); typ != nil && typ.Grantee != schema.NoGrantee {
 		if grants, err = e.view.Scan(nil, nil); err != nil {
@@ -271,20 +265,36 @@ func (e *exporter) entities(c *storage.Collection) (err error) {
 		}
 		defer func() { err = errors.Join(err, grants.Close()) }()
 	}
-	// A reverse scan copies an entity before it is charged, so reserve the maximum size first.
-	if err := e.view.Streaming().Keep(command.MaxEntity); err != nil {
+	return EachEntity(e.view, e.App, c.ID, func(record *entity.Entity) error {
+		if err := e.checkAborted(); err != nil {
+			return err
+		}
+		return e.entity(c, record, grants)
+	})
+}
+
+// EachEntity calls visit for each entity of a collection, oldest first, and stops at the first
+// error. The entity and its JSON are valid only until visit returns.
+func EachEntity(v *storage.View, app entity.AppID, c entity.CollectionID, visit func(*entity.Entity) error) (err error) {
+	id, err := v.StorageOf(app, c)
+	if err != nil {
 		return err
 	}
-	it, err := e.view.Scan(lower, upper)
+	// A reverse scan copies an entity before it is charged, so reserve the maximum size first.
+	if err := v.Streaming().Keep(command.MaxEntity); err != nil {
+		return err
+	}
+	it, err := v.Scan(keys.EntityRange(v.Partition(), app, id))
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
-	for ok := it.Last(); ok; ok = it.Prev() {
-		if err := e.checkAborted(); err != nil {
-			return err
+	var record entity.Entity
+	for ok := it.Last(); ok; ok = it.Prev() { // The keys sort newest first.
+		if record, err = entity.DecodeRecord(it.Value()); err != nil {
+			return fault.New(fault.Corrupt, "corrupt entity at key %x in partition %d", it.Key(), v.Partition())
 		}
-		if err := e.entity(c, it, grants); err != nil {
+		if err := visit(&record); err != nil {
 			return err
 		}
 	}
@@ -292,11 +302,7 @@ func (e *exporter) entities(c *storage.Collection) (err error) {
 }
 
 // entity writes an entity and its attached file.
-func (e *exporter) entity(c *storage.Collection, it, grants *storage.Iterator) error {
-	record, err := entity.DecodeRecord(it.Value())
-	if err != nil {
-		return e.corrupt("entity", it.Key())
-	}
+func (e *exporter) entity(c *storage.Collection, record *entity.Entity, grants *storage.Iterator) (err error) {
 	var permissions []string
 	var credentials []transfer.Credential
 	if grants != nil {
@@ -307,11 +313,11 @@ func (e *exporter) entity(c *storage.Collection, it, grants *storage.Iterator) e
 			return err
 		}
 	}
-	e.writer.Entity(e.quotedName(c.ID), &record, permissions, credentials)
+	e.writer.Entity(e.quotedName(c.ID), record, permissions, credentials)
 	if record.Blob.IsZero() || e.NoData {
 		return nil
 	}
-	return e.data(c, &record)
+	return e.data(c, record)
 }
 
 // permissions returns the permissions granted directly to owner.

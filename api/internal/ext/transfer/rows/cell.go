@@ -60,6 +60,7 @@ const maxBoolean = 16
 // English spellings are case-insensitive, because words such as "Sand" occur in ordinary text.
 func parseBoolean(cell string) string {
 	switch {
+	case len(cell) > maxBoolean:
 	case strings.EqualFold(cell, "true"), slices.Contains(localTrue, cell):
 		return "true"
 	case strings.EqualFold(cell, "false"), slices.Contains(localFalse, cell):

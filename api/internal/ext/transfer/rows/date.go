@@ -66,9 +66,14 @@ func monthNumber(text string) (number string) {
 	return number
 }
 
+// Limits on the length of a date, in bytes.
+const (
+	minDate = len("1/2/26")
+	maxDate = 64
+)
+
 // parseDate interprets a trimmed cell as a date.
 func parseDate(cell string) (d date, ok bool) {
-	const minDate, maxDate = len("1/2/26"), 64
 	if len(cell) < minDate || len(cell) > maxDate {
 		return d, false
 	}
@@ -77,9 +82,19 @@ func parseDate(cell string) (d date, ok bool) {
 		d.isISO = true
 		return d, !d.days[0].IsZero()
 	}
+	if clock, isTimestamp := splitTimestamp(cell); isTimestamp { // This saves time.
+		d.setDay(cell[:4], cell[5:7], cell[8:10])
+		d.isISO = true
+		return d, !d.days[0].IsZero() && d.setClock(clock[:])
+	}
 	if !mayBeDate(cell) {
 		return d, false
 	}
+	return matchDate(cell)
+}
+
+// matchDate implements [parseDate] without its shortcuts.
+func matchDate(cell string) (d date, ok bool) {
 	var clock []string
 	if m := numericDate.FindStringSubmatch(cell); m != nil {
 		d.setNumeric(m[1], m[2], m[3], m[4], m[5])
@@ -95,8 +110,41 @@ func parseDate(cell string) (d date, ok bool) {
 	return d, d.days != date{}.days && d.setClock(clock) && !timeRange.MatchString(cell)
 }
 
-// mayBeDate quickly rejects most text. Every date ends like a year, a time or an offset.
+// splitTimestamp returns the submatches of clockPattern if a cell is a time in UTC as programs
+// write it, such as 2026-01-02T03:04:05.678Z.
+func splitTimestamp(cell string) (clock [6]string, ok bool) {
+	const shape, maxFraction = "0000-00-00T00:00:00", 9
+	if len(cell) <= len(shape) || cell[len(cell)-1] != 'Z' {
+		return clock, false
+	}
+	for i := range len(shape) {
+		if cell[i] != shape[i] && (shape[i] != '0' || !isDigits(cell[i:i+1])) {
+			return clock, false
+		}
+	}
+	rest := cell[len(shape) : len(cell)-1]
+	fraction, hasPoint := strings.CutPrefix(rest, ".")
+	isFraction := hasPoint && fraction != "" && len(fraction) <= maxFraction && isDigits(fraction)
+	return [...]string{cell[11:13], cell[14:16], cell[17:19], fraction, "", "Z"}, rest == "" || isFraction
+}
+
+// mayBeDate quickly rejects most text, including UUIDs. The first number of every date is a short
+// word, and every date ends like a year, a time or an offset.
 func mayBeDate(cell string) bool {
+	start := 0
+	for start < len(cell) && !isDigits(cell[start:start+1]) {
+		start++
+	}
+	end := start
+	for end < len(cell) && isDigits(cell[end:end+1]) {
+		end++
+	}
+	isWord := start == 0 || cell[start-1] == ' ' || cell[start-1] == '-'
+	// A separator, the first byte of 年 or an ordinal suffix must follow.
+	isEnded := end < len(cell) && (strings.IndexByte("-/., \xe5snrt", cell[end]) >= 0 || strings.HasPrefix(cell[end:], "er"))
+	if !isWord || !isEnded || end-start > len("2026") {
+		return false
+	}
 	last := cell[len(cell)-1]
 	if !isDigits(cell[len(cell)-1:]) && strings.IndexByte(".ZCTMm\xa5", last) < 0 {
 		return false
@@ -136,7 +184,7 @@ func (d *date) setNumeric(a, first, b, second, c string) {
 
 // dayOf returns midnight in UTC of a day, or zero if it does not exist.
 func dayOf(year, month, day string) time.Time {
-	isValid := (len(year) == 2 || len(year) == 4) && len(day) <= 2 && isDigits(year+month+day)
+	isValid := (len(year) == 2 || len(year) == 4) && len(day) <= 2 && isDigits(year) && isDigits(month) && isDigits(day)
 	if !isValid {
 		return time.Time{}
 	}
@@ -159,6 +207,10 @@ func atoi(digits string) (n int) {
 	return n
 }
 
+// tens and ones return the digits of a number below 100.
+func tens(n int) byte { return digits[n/10] }
+func ones(n int) byte { return digits[n%10] }
+
 // setClock sets the time from the submatches of clockPattern, and reports whether it is valid.
 func (d *date) setClock(m []string) bool {
 	if m[0] == "" {
@@ -171,7 +223,7 @@ func (d *date) setClock(m []string) bool {
 		}
 		hour = hour%12 + 12*strings.Index("ap", half)
 	}
-	d.clock = fmt.Sprintf("%02d:%02d:%02d", hour, minute, second)
+	d.clock = string([]byte{tens(hour), ones(hour), ':', tens(minute), ones(minute), ':', tens(second), ones(second)})
 	if fraction := strings.TrimRight(m[3], "0"); fraction != "" {
 		d.clock += "." + fraction
 	}

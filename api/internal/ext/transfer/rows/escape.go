@@ -9,14 +9,21 @@ import (
 // start after any separator or line break within a cell. A vertical bar is never a default.
 const cellBoundaries = ",;\t\r\n"
 
+// formulaSigns lists the characters that can start a formula.
+const formulaSigns = "=+-@"
+
 // eachFormula calls f with the position of each part of a cell that a spreadsheet could run as a
 // formula if the part did not start with apostrophes. It takes linear time.
 func eachFormula(text string, f func(start int)) {
-	if !strings.ContainsAny(text, "=+-@") {
+	classes := classesOf(text)
+	if classes&hasSign == 0 {
 		return
 	}
 	for start := 0; start < len(text); {
-		size := strings.IndexAny(text[start:], cellBoundaries)
+		size := -1
+		if classes&hasBoundary != 0 {
+			size = strings.IndexAny(text[start:], cellBoundaries)
+		}
 		if size < 0 {
 			size = len(text) - start
 		}
@@ -101,7 +108,7 @@ func escapeJSON(value string) string {
 	var escaped strings.Builder
 	copied := 0
 	eachFormula(value, func(start int) {
-		sign := start + strings.IndexAny(value[start:], "=+-@")
+		sign := start + strings.IndexAny(value[start:], formulaSigns)
 		escaped.WriteString(value[copied:sign])
 		fmt.Fprintf(&escaped, `\u%04x`, value[sign])
 		copied = sign + 1
@@ -120,7 +127,7 @@ func looksTyped(text string) bool {
 	if text == "" {
 		return false
 	}
-	return strings.IndexByte("=+-@", text[0]) >= 0 || looksNumeric(text) || isStructured(text) ||
+	return strings.IndexByte(formulaSigns, text[0]) >= 0 || looksNumeric(text) || isStructured(text) ||
 		(len(text) <= maxBoolean && parseBoolean(strings.ToUpper(text)) != "")
 }
 

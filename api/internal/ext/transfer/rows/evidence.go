@@ -85,7 +85,7 @@ func observe(text, decimal string) evidence {
 		return sawMissing
 	case parseBoolean(text) != "":
 		return sawBoolean
-	case len(text) > maxNumber || !strings.ContainsAny(text, digits):
+	case len(text) > maxDate && hasWord(text), len(text) > maxNumber, classesOf(text)&hasDigit == 0:
 		return sawString
 	}
 	if e := observeNumber(text, decimal); e != 0 {
@@ -99,6 +99,9 @@ func observe(text, decimal string) evidence {
 
 // observeNumber returns 0 if the text is not a number.
 func observeNumber(text, decimal string) evidence {
+	if hasWord(text) { // This saves time.
+		return 0
+	}
 	point, comma := readings(text, decimal)
 	n, e := point, sawNumber
 	switch {

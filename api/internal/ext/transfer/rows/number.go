@@ -43,6 +43,9 @@ func parseNumber(cell string, mark byte) (n number) {
 	if cell == "" || len(cell) > maxNumber {
 		return number{}
 	}
+	if len(cell) <= exactDigits && cell[0] != '0' && isDigits(cell) { // This saves time.
+		return number{json: cell}
+	}
 	sign := ""
 	if rest, ok := strings.CutPrefix(cell, "−"); ok {
 		sign, cell = "-", rest
@@ -180,8 +183,11 @@ func hasWord(cell string) bool {
 		if c >= 'a' && c <= 'z' {
 			count++
 		}
+		if count > maxLetters {
+			return true
+		}
 	}
-	return count > maxLetters
+	return false
 }
 
 // cutSign removes a minus sign at either end of an amount, or the parentheses around it.

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"strconv"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/ext/transfer/xlsx"
@@ -45,12 +44,31 @@ type Layout struct {
 type Writer struct {
 	format      Format
 	typ         string
+	typeCell    outputCell
 	layout      Layout
 	columnIndex map[string]int // column index by case-folded name, so that names that differ only in case share a column
 	headerBytes int            // total size of layout.Columns
-	cells       []xlsx.Cell
+	recent      []int          // column of each member of the previous entities, by position
+	cells       []outputCell   // may alias an entity and system
+	sheetRow    []xlsx.Cell    // cells as a workbook takes them
+	system      []byte         // text of the system columns of the current row
 	workbook    *xlsx.Writer
 	isSelection bool // see [Writer.Select]
+}
+
+// outputCell is a cell that a [Writer] has prepared.
+type outputCell struct {
+	xlsx.Cell
+	hasSyntax bool // whether the text has a byte that requires quotation marks in CSV
+}
+
+func textCell(text string) outputCell {
+	return outputCell{xlsx.Cell{Text: text}, classesOf(text)&hasSyntax != 0}
+}
+
+// literalCell returns a cell that never needs quotation marks.
+func literalCell(kind xlsx.Kind, text string) outputCell {
+	return outputCell{Cell: xlsx.Cell{Kind: kind, Text: text}}
 }
 
 // NewWriter returns a Writer for entities of the given type. To resume an export, pass the result
@@ -58,6 +76,7 @@ type Writer struct {
 // Writer takes ownership of the layout's slices.
 func NewWriter(format Format, typ string, layout Layout) *Writer {
 	w := &Writer{format: format, typ: typ, layout: layout, columnIndex: map[string]int{}}
+	w.typeCell = textCell(w.stringCell(typ, classesOf(typ), false))
 	// A task that an earlier release has started can lack these.
 	w.layout.Strings = append(w.layout.Strings, make([]tally, len(layout.Columns)-len(layout.Strings))...)
 	w.layout.Types = append(w.layout.Types, make([]Type, len(layout.Columns)-len(layout.Types))...)
@@ -101,8 +120,10 @@ func (w *Writer) Survey(e *entity.Entity) error {
 	if w.format == XLSX && l.Rows >= xlsx.MaxRows {
 		return fault.New(fault.IllegalArgument, "a workbook holds at most %d entities; use a query to export fewer, or export as CSV", xlsx.MaxRows-1)
 	}
+	position := 0
 	for m := range jsontext.Members(e.JSON) {
-		index, known := w.columnIndex[m.Folded()]
+		index, known := w.columnOf(m, position)
+		position++
 		if !known {
 			index = len(l.Columns)
 			if index == MaxColumns {
@@ -118,13 +139,15 @@ func (w *Writer) Survey(e *entity.Entity) error {
 			l.Unicode = l.Unicode || !isASCII(m.Name()+w.typ)
 		}
 		l.Types[index] |= typeOf(m.Value)
-		text, isString := m.Text()
-		if isString {
-			l.Strings[index].add(w.observe(text), Position{})
+		text := alias(m.Value)
+		var classes byteClasses
+		if text[0] == '"' {
+			text, classes = decodeText(m.Value)
+			l.Strings[index].add(w.observe(text, classes), Position{})
 		} else {
-			text = string(m.Value)
+			classes = classesOf(text)
 		}
-		l.Unicode = l.Unicode || !isASCII(text)
+		l.Unicode = l.Unicode || classes&hasNonASCII != 0
 		if w.format == XLSX && !xlsx.Fits(text) {
 			return fault.New(fault.IllegalArgument, "property %.100q of entity %s exceeds the %d characters of a cell; select other columns, or export as CSV", m.Name(), e.ID, xlsx.MaxCellLength)
 		}
@@ -132,22 +155,30 @@ func (w *Writer) Survey(e *entity.Entity) error {
 	return nil
 }
 
+// columnOf returns the column of the member at the given position of its entity. Most entities
+// have the same properties in the same order, so it tries the previous column for that position.
+func (w *Writer) columnOf(m jsontext.Member, position int) (index int, known bool) {
+	if position < len(w.recent) && w.layout.Columns[w.recent[position]] == string(m.Key) {
+		return w.recent[position], true
+	}
+	index, known = w.columnIndex[m.Folded()]
+	switch {
+	case !known:
+	case position < len(w.recent):
+		w.recent[position] = index
+	case position == len(w.recent) && position < MaxColumns:
+		w.recent = append(w.recent, index)
+	}
+	return index, known
+}
+
 // observe returns the evidence that a reader will get from the cell for a string.
-func (w *Writer) observe(text string) evidence {
-	cell := w.stringCell(text, false)
+func (w *Writer) observe(text string, classes byteClasses) evidence {
+	cell := w.stringCell(text, classes, false)
 	if w.format == XLSX {
 		cell = "'" + cell
 	}
 	return observeCell(cell, w.format, "")
-}
-
-func isASCII(text string) bool {
-	for i := range len(text) {
-		if text[i] >= utf8.RuneSelf {
-			return false
-		}
-	}
-	return true
 }
 
 // TypeOf returns the type of a JSON value, or zero for null.
@@ -165,7 +196,7 @@ func typeOf(value []byte) Type {
 	case '[', '{':
 		return Structured
 	}
-	if n := parseNumber(string(value), '.'); n.isCode {
+	if n := parseNumber(alias(value), '.'); n.isCode {
 		return Number | codeLike
 	}
 	return Number
@@ -182,12 +213,12 @@ func (w *Writer) AppendHead(dst []byte) []byte {
 	w.cells = w.cells[:0]
 	if !w.isSelection {
 		for _, name := range systemColumns {
-			w.cells = append(w.cells, xlsx.Cell{Text: name})
+			w.cells = append(w.cells, textCell(name))
 		}
 	}
 	isText := make([]bool, len(w.cells))
 	for i := range w.layout.Columns {
-		w.cells = append(w.cells, xlsx.Cell{Text: w.headerCell(i)})
+		w.cells = append(w.cells, textCell(w.headerCell(i)))
 		isText = append(isText, w.layout.Types[i] == String)
 	}
 	if w.format == XLSX {
@@ -230,20 +261,32 @@ func (w *Writer) Append(dst []byte, e *entity.Entity) ([]byte, error) {
 	}
 	w.cells = w.cells[:0]
 	if !w.isSelection {
-		w.cells = append(w.cells, xlsx.Cell{Text: e.ID.String()}, xlsx.Cell{Text: w.stringCell(w.typ, false)},
-			xlsx.Cell{Kind: xlsx.Number, Text: strconv.FormatInt(e.Created, 10)},
-			xlsx.Cell{Kind: xlsx.Number, Text: strconv.FormatInt(e.Modified, 10)})
+		w.addSystemCells(e)
 	}
 	first := len(w.cells)
-	w.cells = append(w.cells, make([]xlsx.Cell, len(w.layout.Columns))...)
+	w.cells = append(w.cells, make([]outputCell, len(w.layout.Columns))...)
+	position := 0
 	for m := range jsontext.Members(e.JSON) {
-		index, known := w.columnIndex[m.Folded()]
+		index, known := w.columnOf(m, position)
+		position++
 		if !known {
 			return dst, ErrNoColumn
 		}
 		w.cells[first+index] = w.cellOf(m.Value, w.layout.Types[index])
 	}
 	return w.appendCells(dst), nil
+}
+
+// addSystemCells adds the cells of systemColumns to w.cells.
+func (w *Writer) addSystemCells(e *entity.Entity) {
+	text := e.ID.AppendText(w.system[:0])
+	created := len(text)
+	text = strconv.AppendInt(text, e.Created, 10)
+	modified := len(text)
+	text = strconv.AppendInt(text, e.Modified, 10)
+	w.system = text
+	w.cells = append(w.cells, literalCell(xlsx.String, alias(text[:created])), w.typeCell,
+		literalCell(xlsx.Number, alias(text[created:modified])), literalCell(xlsx.Number, alias(text[modified:])))
 }
 
 // AppendTail appends the end of the file to dst.
@@ -259,7 +302,12 @@ func (w *Writer) AppendTail(dst []byte) []byte {
 func (w *Writer) appendCells(dst []byte) []byte {
 	defer clear(w.cells) // Free the cells before the caller waits for its client.
 	if w.workbook != nil {
-		return w.workbook.AppendRow(dst, w.cells)
+		w.sheetRow = w.sheetRow[:0]
+		for _, cell := range w.cells {
+			w.sheetRow = append(w.sheetRow, cell.Cell)
+		}
+		defer clear(w.sheetRow)
+		return w.workbook.AppendRow(dst, w.sheetRow)
 	}
 	separator := byte(',')
 	if w.layout.DecimalComma {
@@ -268,42 +316,48 @@ func (w *Writer) appendCells(dst []byte) []byte {
 	for _, cell := range w.cells {
 		text := cell.Text
 		isEmptyLine := text == "" && len(w.cells) == 1 // Most readers would skip it.
-		needsQuotes := strings.ContainsAny(text, separators+"\"\r\n") || text != strings.TrimSpace(text)
-		if isEmptyLine || (needsQuotes && cell.Kind != xlsx.Number) {
-			text = `"` + strings.ReplaceAll(text, `"`, `""`) + `"`
+		needsQuotes := cell.hasSyntax || len(strings.TrimSpace(text)) < len(text)
+		if isEmptyLine || needsQuotes {
+			dst = append(append(append(dst, '"'), strings.ReplaceAll(text, `"`, `""`)...), '"')
+		} else {
+			dst = append(dst, text...)
 		}
-		dst = append(append(dst, text...), separator)
+		dst = append(dst, separator)
 	}
 	dst[len(dst)-1] = '\n'
 	return dst
 }
 
 // cellOf converts a JSON value to a cell in a column with the given types.
-func (w *Writer) cellOf(value []byte, column Type) xlsx.Cell {
-	t, text := typeOf(value), string(value)
+func (w *Writer) cellOf(value []byte, column Type) outputCell {
+	t, text := typeOf(value), alias(value)
 	switch {
 	case t == 0:
-		return xlsx.Cell{}
+		return outputCell{}
 	case t == String:
-		return xlsx.Cell{Text: w.stringCell(jsontext.Unquote(value), column != String)}
+		text, classes := decodeText(value)
+		return outputCell{xlsx.Cell{Text: w.stringCell(text, classes, column != String)}, classes&hasSyntax != 0}
 	case t == Boolean:
-		return xlsx.Cell{Kind: xlsx.Boolean, Text: text}
+		return literalCell(xlsx.Boolean, text)
 	case t == Structured && w.format == CSV:
-		return xlsx.Cell{Text: escapeJSON(text)}
+		return textCell(escapeJSON(text))
 	case t == Structured:
-		return xlsx.Cell{Text: text}
+		return textCell(text)
 	case w.layout.DecimalComma:
 		text = strings.Replace(text, ".", ",", 1)
 	// A spreadsheet would round a long integer. The header declares that the text is a number.
 	case w.format == XLSX && t == Number|codeLike && column == t:
-		return xlsx.Cell{Text: text}
+		return textCell(text)
 	}
-	return xlsx.Cell{Kind: xlsx.Number, Text: text}
+	return literalCell(xlsx.Number, text)
 }
 
 // stringCell returns the text of the cell for a string. isMixed is true if its column also has
-// other types, so that the header cannot declare it.
-func (w *Writer) stringCell(text string, isMixed bool) string {
+// other types, so that the header cannot declare it. It adds nothing but apostrophes.
+func (w *Writer) stringCell(text string, classes byteClasses, isMixed bool) string {
+	if !isMixed && classes&(hasSign|hasApostrophe) == 0 {
+		return text
+	}
 	if w.format == CSV {
 		return escape(text, isMixed)
 	}

@@ -46,7 +46,7 @@ type Writer struct {
 	output  bytes.Buffer // compressed data that has not been returned yet
 	archive *zip.Writer
 	sheet   io.Writer
-	row     bytes.Buffer
+	row     []byte // markup of the current row
 	rows    int
 }
 
@@ -63,9 +63,10 @@ func NewWriter(name string, isText []bool) *Writer {
 	if name == "" || len(name) > maxName || strings.ContainsAny(name, `:\/?*[]'`) {
 		name = "Sheet1"
 	}
-	_ = xml.EscapeText(&w.row, []byte(name))
+	var escaped strings.Builder
+	_ = xml.EscapeText(&escaped, []byte(name))
 	w.startPart("xl/workbook.xml", `<workbook `+mainNamespace+` xmlns:r="`+relationTypes+`">`+
-		`<sheets><sheet name="`+w.row.String()+`" sheetId="1" r:id="rId1"/></sheets></workbook>`)
+		`<sheets><sheet name="`+escaped.String()+`" sheetId="1" r:id="rId1"/></sheets></workbook>`)
 	w.startPart("xl/worksheets/sheet1.xml", `<worksheet `+mainNamespace+`><cols>`)
 	for i, is := range isText {
 		_, _ = fmt.Fprintf(w.sheet, `<col min="%d" max="%[1]d" width="18" customWidth="1" style="%d"/>`, i+1, map[bool]int{true: 1}[is])
@@ -83,30 +84,68 @@ func (w *Writer) startPart(name, content string) {
 func (w *Writer) AppendRow(dst []byte, cells []Cell) []byte {
 	w.rows++
 	number := strconv.Itoa(w.rows)
-	w.row.Reset()
-	w.row.WriteString(`<row r="` + number + `">`)
+	w.write(`<row r="`, number, `">`)
 	for i, cell := range cells {
 		if cell.Text == "" {
 			continue
 		}
-		w.row.WriteString(`<c r="` + columnName(i) + number)
+		w.write(`<c r="`, columnName(i), number)
 		switch cell.Kind {
 		case Number:
 			if len(cell.Text) > maxGeneralDigits && !strings.ContainsAny(cell.Text, ".eE") {
-				w.row.WriteString(`" s="2`)
+				w.write(`" s="2`)
 			}
-			w.row.WriteString(`"><v>` + cell.Text + `</v></c>`)
+			w.write(`"><v>`, cell.Text, `</v></c>`)
 		case Boolean:
-			w.row.WriteString(`" t="b"><v>` + map[string]string{"true": "1", "false": "0"}[cell.Text] + `</v></c>`)
+			w.write(`" t="b"><v>`, booleanValues[cell.Text], `</v></c>`)
 		default:
-			w.row.WriteString(`" s="1" t="inlineStr"><is><t xml:space="preserve">`)
-			_ = xml.EscapeText(&w.row, []byte(escape(cell.Text)))
-			w.row.WriteString(`</t></is></c>`)
+			w.write(`" s="1" t="inlineStr"><is><t xml:space="preserve">`)
+			if isPlain(cell.Text) {
+				w.write(cell.Text)
+			} else {
+				w.writeEscaped(escape(cell.Text))
+			}
+			w.write(`</t></is></c>`)
 		}
 	}
-	w.row.WriteString(`</row>`)
-	_, _ = w.sheet.Write(w.row.Bytes())
+	w.write(`</row>`)
+	_, _ = w.sheet.Write(w.row)
+	w.row = w.row[:0]
 	return append(dst, w.output.Next(w.output.Len())...)
+}
+
+var booleanValues = map[string]string{"true": "1", "false": "0"}
+
+// write appends markup to the current row.
+func (w *Writer) write(parts ...string) {
+	for _, part := range parts {
+		w.row = append(w.row, part...)
+	}
+}
+
+// writeEscaped appends character data to the current row.
+func (w *Writer) writeEscaped(text string) {
+	row := bytes.NewBuffer(w.row)
+	_ = xml.EscapeText(row, []byte(text))
+	w.row = row.Bytes()
+}
+
+// plainBytes holds the bytes that neither [escape] nor XML changes, whatever surrounds them.
+var plainBytes = func() (table [256]bool) {
+	for c := ' '; c <= '~'; c++ {
+		table[c] = !strings.ContainsRune(`_<>&'"`, c)
+	}
+	return table
+}()
+
+// isPlain reports whether text consists of plainBytes.
+func isPlain(text string) bool {
+	for i := range len(text) {
+		if !plainBytes[text[i]] {
+			return false
+		}
+	}
+	return true
 }
 
 // AppendEnd appends the rest of the workbook to dst.
