@@ -2,9 +2,15 @@ package measure
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"math/rand/v2"
+	"net/http"
+	"net/url"
 	"strconv"
+
+	"github.com/trellisdb/trellis/bench/internal/client"
+	"github.com/trellisdb/trellis/bench/internal/harness"
 )
 
 const (
@@ -23,7 +29,7 @@ const (
 		create index on passages using hnsw (embedding vector_cosine_ops)`
 )
 
-// openEmbeddings returns a user's exact search of short vectors, of which the user owns all. Its
+// openEmbeddings returns a user's searches of short vectors, of which the user owns all. Their
 // baselines are pgvector's exact scan and its HNSW index.
 func (b *peerBench) openEmbeddings(ctx context.Context) (map[string]peerWorkload, error) {
 	h, err := b.openHelpdesk(ctx)
@@ -51,18 +57,45 @@ func (b *peerBench) openEmbeddings(ctx context.Context) (map[string]peerWorkload
 	if err != nil {
 		return nil, err
 	}
-	toTrellis := nearRequests(queries, want.Quantized["near-all"], func(e embedding) []byte {
-		return queryRequest(h.user, "passages", "select text, seq where embedding near '"+e.trellisText()+"'", fmt.Sprint("limit=", nearPage))
-	})
-	against := func(order string, nearest [][]float64) peerWorkload {
-		return peerWorkload{trellis: toTrellis, excludesHandler: true,
-			baseline: nearRequests(queries, nearest, func(e embedding) []byte { return sqlRequest(e.sqlText()) }),
+	against := func(suffix string, ours [][]float64, order string, theirs [][]float64) peerWorkload {
+		toTrellis := func(e embedding) []byte {
+			return queryRequest(h.user, "passages", passageQuery(e, suffix), fmt.Sprint("limit=", nearPage))
+		}
+		return peerWorkload{trellis: nearRequests(queries, ours, toTrellis), excludesHandler: true,
+			baseline: nearRequests(queries, theirs, func(e embedding) []byte { return sqlRequest(e.sqlText()) }),
 			sql:      sqlList(fmt.Sprint("select text, seq from passages where account = '", h.userID, "' order by ", order, " limit ", nearPage))}
 	}
+	const indexed = "embedding <=> $1"
 	exact := want.Exact["near-all"]
-	scan := against("(embedding <=> $1) + 0", exact) // The index cannot serve an expression.
-	approximate, err := b.tuneHNSW(ctx, against("embedding <=> $1", nil).sql, queries, exact)
-	return map[string]peerWorkload{"near-scan": scan, "near-hnsw": against("embedding <=> $1", approximate)}, err
+	quantized := want.Quantized["near-all"]
+	scan := against("", quantized, "("+indexed+") + 0", exact) // The index cannot serve an expression.
+	ours, err := b.approximate(ctx, h.admin, queries, quantized)
+	if err != nil {
+		return nil, err
+	}
+	theirs, err := b.tuneHNSW(ctx, against("", nil, indexed, nil).sql, queries, exact)
+	return map[string]peerWorkload{"near-scan": scan, "near-hnsw": against(approximately, ours, indexed, theirs)}, err
+}
+
+const approximately = " approximately"
+
+func passageQuery(e embedding, suffix string) string {
+	return "select text, seq where embedding near '" + e.trellisText() + "'" + suffix
+}
+
+// approximate returns the results of Trellis's approximate search, and notes their recall.
+func (b *peerBench) approximate(ctx context.Context, app client.Application, queries []embedding, exact [][]float64) ([][]float64, error) {
+	var found [][]float64
+	for _, e := range queries {
+		var page json.RawMessage
+		path := fmt.Sprint("passages?limit=", nearPage, "&ql=", url.QueryEscape(passageQuery(e, approximately)))
+		if err := harness.Send(ctx, app, http.MethodGet, path, "", &page); err != nil {
+			return nil, err
+		}
+		found = append(found, jsonNumbers(page, "seq"))
+	}
+	b.note("near-hnsw", "Trellis searches approximately, with a recall of %.1f%% against its exact search", 100*recall(found, exact))
+	return found, nil
 }
 
 // tuneHNSW raises hnsw.ef_search for new connections until the statement has the wanted recall. It
@@ -85,7 +118,7 @@ func (b *peerBench) tuneHNSW(ctx context.Context, sql string, queries []embeddin
 			found = append(found, jsonNumbers(result.Rows[0][0], "seq"))
 		}
 		if recall(found, exact) >= wantedRecall || candidates == maxCandidates {
-			b.note("baseline of near-hnsw", "recall of %.1f%% with hnsw.ef_search = %d; Trellis still scans", 100*recall(found, exact), candidates)
+			b.note("baseline of near-hnsw", "recall of %.1f%% with hnsw.ef_search = %d", 100*recall(found, exact), candidates)
 			return found, nil
 		}
 	}

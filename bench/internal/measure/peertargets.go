@@ -14,6 +14,7 @@ var peerTargets = map[string]float64{
 	"search-two-letters": 0.5,
 	"search-rare":        2,
 	"near-scan":          0.25,
+	"near-hnsw":          0.5,
 	"load-rest":          1.7,
 	"import-csv":         1.7,
 	"export-csv":         2,
