@@ -114,7 +114,7 @@ func (m generator) columnQuery(k *testCollection) string {
 func (m generator) writeForColumns(k *testCollection, created int) {
 	k.w.commit(func(b *storage.Batch) {
 		for range created {
-			if m.oneIn(30) {
+			if m.oneIn(30) && k.next > 80 { // The first block is dense.
 				k.next += entity.Seq(pick(m, 1000, storage.BlockRows-1-int(k.next%storage.BlockRows), 9000))
 			}
 			k.add(b, entity.NewID(), int64(k.next), int64(k.next), m.columnObject(int(k.next)))

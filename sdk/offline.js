@@ -306,8 +306,11 @@ var Parser = class {
       case "any":
         return this.element(path);
       case "contains":
+        this.value();
+        return unknown;
       case "near":
         this.value();
+        this.accept("approximately");
         return unknown;
       case "within":
         this.value();

@@ -1,6 +1,7 @@
 package columns
 
 import (
+	"math"
 	"math/bits"
 	"slices"
 
@@ -177,6 +178,9 @@ func (f *Filter) test(m *columnTest, s *Segment, positions *Bitmap, positive boo
 	for i, word := range positions {
 		f.undecided[i] |= word & s.exceptions[i]
 		var matches uint64
+		if word == math.MaxUint64 {
+			matches, word = lookUpAll((*[64]Code)(s.Codes[64*i:]), results)
+		}
 		for ; word != 0; word &= word - 1 {
 			bit := bits.TrailingZeros64(word)
 			code := s.Codes[64*i+bit]
@@ -187,6 +191,21 @@ func (f *Filter) test(m *columnTest, s *Segment, positions *Bitmap, positive boo
 		}
 		positions[i] = matches
 	}
+}
+
+// lookUpAll returns the positions whose results are true, and those that have no result yet. It
+// handles 8 positions in each step, without branches.
+func lookUpAll(codes *[64]Code, results []byte) (matches, unknown uint64) {
+	const lowBits, gather = 0x0101010101010101, 0x0102040810204080
+	for i := 0; i < 64; i += 8 {
+		c := codes[i : i+8 : i+8]
+		found := uint64(results[c[0]]) | uint64(results[c[1]])<<8 | uint64(results[c[2]])<<16 | uint64(results[c[3]])<<24
+		found |= uint64(results[c[4]])<<32 | uint64(results[c[5]])<<40 | uint64(results[c[6]])<<48 | uint64(results[c[7]])<<56
+		// The multiplication moves the lowest bit of each byte to the highest byte.
+		matches |= (found >> 1 & lowBits) * gather >> 56 << i
+		unknown |= (^(found | found>>1) & lowBits) * gather >> 56 << i
+	}
+	return matches, unknown
 }
 
 func (f *Filter) evaluate(m *columnTest, s *Segment, code Code) byte {
