@@ -18,7 +18,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/spf13/pflag"
 
 	"github.com/trellisdb/trellis/bench/internal/client"
@@ -83,7 +82,7 @@ type peerBench struct {
 
 	postgres   *postgres.Server   // nil without --postgres
 	pocketBase *pocketbase.Server // nil without --pocketbase
-	session    *pgconn.PgConn     // for serial workloads that bypass the handler; nil without --postgres
+	session    *postgres.Session  // for serial workloads that bypass the handler; nil without --postgres
 	other      *peerBench         // nil without --against
 
 	superuserToken string // see [peerBench.signInSuperuser]

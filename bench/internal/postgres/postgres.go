@@ -119,7 +119,10 @@ func connect(ctx context.Context, dir string) (*pgconn.PgConn, error) {
 }
 
 // Connect opens a connection as the superuser. The caller must close it.
-func (s *Server) Connect(ctx context.Context) (*pgconn.PgConn, error) { return connect(ctx, s.Dir) }
+func (s *Server) Connect(ctx context.Context) (*Session, error) { return connect(ctx, s.Dir) }
+
+// Session is a connection to the server.
+type Session = pgconn.PgConn
 
 // PID returns the ID of the process that is the parent of all other server processes.
 func (s *Server) PID() int { return s.cmd.Process.Pid }

@@ -164,10 +164,11 @@ func TestRenameIsCheckedAgainstReferences(t *testing.T) {
 	id := s.AsAdmin("POST", "/cubes", `{"n": 1}`).Str("entities", 0, "uuid")
 	s.AsAdmin("POST", "/cubes", `{"a": "`+id+`"}`)
 	rename := cubeMigrations(`rename: {a: 'b'}`)
-	for collections, problem := range map[string]string{
-		`{"cubes": {"references": {"a": {"collection": "cubes"}}}}`:                                                      "the setting references",
-		`{"cubes": {}, "notes": {"references": {"cube": {"collection": "cubes"}}, "rules": {"read": "not cube.a = 1"}}}`: "the read rule of collection notes",
+	for _, c := range [][2]string{ // The rule of the second case would make the first one invalid.
+		{`{"cubes": {"references": {"a": {"collection": "cubes"}}}}`, "the setting references"},
+		{`{"cubes": {}, "notes": {"references": {"cube": {"collection": "cubes"}}, "rules": {"read": "not cube.a = 1"}}}`, "the read rule of collection notes"},
 	} {
+		collections, problem := c[0], c[1]
 		s.OK(s.Deploys("allowDestructive=true&allowWidening=true", collections, ""))
 		s.Fails("409 conflict", problem, s.Deploys("allowDestructive=true", collections, rename))
 	}
