@@ -32,7 +32,7 @@ const (
 	undecidedPrice = 48 // credit for loading an entity that has an exception
 	matchesPerStep = 16 // number of matches whose sorting or aggregation takes one step
 
-	// columnMemory is the working memory of one column, in bytes, excluding the cached segments.
+	// columnMemory is the working memory of one column, in bytes, excluding its segments.
 	columnMemory = 128 << 10
 )
 
@@ -300,6 +300,13 @@ func (p *columnPlan) Get(seq entity.Seq) (entity.Entity, bool, error) {
 	s.fail(s.meter.pace(len(e.JSON)))
 	s.fail(p.pay(updatePrice + len(e.JSON)/(4*bytesPerEffort)))
 	return e, found, s.err
+}
+
+// Reserve implements [columns.Source].
+func (p *columnPlan) Reserve(bytes int) {
+	if !p.search.meter.borrow(bytes) {
+		p.search.fail(errNoMemory)
+	}
 }
 
 func (p *columnPlan) end(seq entity.Seq) entity.End {

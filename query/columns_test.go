@@ -298,3 +298,36 @@ func TestColumnsCompareOnlyReadableValues(t *testing.T) {
 		t.Errorf("the work is %d for equal hidden titles, and %d for distinct ones", examined[0], examined[1])
 	}
 }
+
+// A query that cannot pay for building a segment leaves the result to the ordinary plans.
+func TestBuildingColumnsIsCharged(t *testing.T) {
+	k := ticketsForColumns(t, 3000, func(i int) string { return fmt.Sprintf("%0120d", i) })
+	for limit, want := range map[int]int{8 << 20: 1, 512 << 10: 0} {
+		k.dropSegments()
+		e := k.w.columnEngine(1 << 40)
+		budget := &limitedBudget{left: limit}
+		e.cfg.Budget = func(context.Context, entity.AppID) ResourceBudget { return budget }
+		examinedBy(t, e, k, searchOwner, "select count(*) where title = '*7'")
+		if columnWins(e) != want || budget.left != limit {
+			t.Errorf("with %d bytes, columns supplied %d results, and %d bytes are left", limit, columnWins(e), budget.left)
+		}
+	}
+}
+
+// limitedBudget is a [ResourceBudget] that has some memory, and never waits.
+type limitedBudget struct{ left int }
+
+func (*limitedBudget) Begin()                                                 {}
+func (*limitedBudget) End()                                                   {}
+func (*limitedBudget) Compute(_ context.Context, _ int, f func() error) error { return f() }
+func (*limitedBudget) Yield(context.Context) error                            { return nil }
+func (*limitedBudget) Charge(context.Context, int) error                      { return errNoMemory }
+func (b *limitedBudget) Release(bytes int)                                    { b.left += bytes }
+
+func (b *limitedBudget) TryCharge(bytes int) bool {
+	if bytes > b.left {
+		return false
+	}
+	b.left -= bytes
+	return true
+}

@@ -208,6 +208,7 @@ func (ed *editor) finish() *Segment {
 		return ed.old
 	}
 	s := new(ed.next)
+	ed.next = Segment{}
 	ed.rows = s.rows.Ascending(ed.rows[:0])
 	s.Codes = make([]Code, len(ed.rows))
 	for position, row := range ed.rows {

@@ -18,6 +18,8 @@ type Source interface {
 	Scan(first, last entity.Seq, passes int, visit func(*entity.Entity)) error
 	// Get reads one entity, which is valid until the next call.
 	Get(seq entity.Seq) (e entity.Entity, found bool, err error)
+	// Reserve charges more working memory. If it cannot, the other methods fail from then on.
+	Reserve(bytes int)
 }
 
 // Table provides the segments of a collection as one view has them. It is not safe for concurrent
@@ -30,6 +32,7 @@ type Table struct {
 	reader   reader
 	changed  []uint16
 	block    Block
+	reserved int // total of the calls of [Source.Reserve]
 }
 
 // Add returns the number of a column, and adds the column if necessary.
@@ -124,10 +127,14 @@ func (t *Table) edit(cache *storage.Segments, number int, columns []int, change 
 
 func (t *Table) build(source Source, columns []int) error {
 	first := t.block.first
-	return source.Scan(first, first+storage.BlockRows-1, t.reader.passes(), func(e *entity.Entity) { t.set(columns, e) })
+	return source.Scan(first, first+storage.BlockRows-1, t.reader.passes(), func(e *entity.Entity) {
+		t.set(columns, e)
+		t.reserve(source, columns)
+	})
 }
 
 func (t *Table) update(source Source, columns []int) error {
+	t.reserve(source, columns)
 	slices.Sort(t.changed)
 	for _, row := range slices.Backward(slices.Compact(t.changed)) {
 		e, found, err := source.Get(t.block.first + entity.Seq(row))
@@ -136,6 +143,7 @@ func (t *Table) update(source Source, columns []int) error {
 		}
 		if found {
 			t.set(columns, &e)
+			t.reserve(source, columns)
 			continue
 		}
 		for _, i := range columns {
@@ -149,5 +157,18 @@ func (t *Table) set(columns []int, e *entity.Entity) {
 	t.reader.read(e)
 	for _, i := range columns {
 		t.editors[i].set(int(e.Seq%storage.BlockRows), t.contents[i])
+	}
+}
+
+// reserve charges the segments that are being edited, and the copies that their growth can need.
+func (t *Table) reserve(source Source, columns []int) {
+	const copies = 3
+	needed := 0
+	for _, i := range columns {
+		needed += copies * t.editors[i].next.Size()
+	}
+	if needed > t.reserved {
+		source.Reserve(needed - t.reserved)
+		t.reserved = needed
 	}
 }
