@@ -161,7 +161,8 @@ func (c *columnAggregator) extendKeys(n *cellNumbering, output int, segment *col
 func (c *columnAggregator) cellNumber(n *cellNumbering, output int, value *entity.Value) (number uint32, err error) {
 	if c.spec.Outputs[output].Func != ql.Value {
 		if start, ok := c.periods[output].start(value); ok {
-			if number = n.byPeriod[start]; number == 0 {
+			number = n.byPeriod[start]
+			if number == 0 {
 				number, err = c.addCell(n, numberCell(entity.Int(start)))
 				n.byPeriod[start] = number
 			}
@@ -169,7 +170,8 @@ func (c *columnAggregator) cellNumber(n *cellNumbering, output int, value *entit
 		}
 		*value = entity.Value{}
 	}
-	if number = n.byValue[*value]; number == 0 {
+	number = n.byValue[*value]
+	if number == 0 {
 		value.String = strings.Clone(value.String)
 		number, err = c.addCell(n, cell{Value: *value})
 		n.byValue[*value] = number

@@ -130,7 +130,11 @@ func (r *columnRanker) rankBlock(number, tier int, candidates *rankset.Superset)
 			continue
 		}
 		var ok bool
-		if next, ok = candidates.Seek(rank); !ok || s.err != nil {
+		next, ok = candidates.Seek(rank)
+		if s.err != nil {
+			return
+		}
+		if !ok {
 			return
 		}
 		s.pos = binary.BigEndian.AppendUint64(keys.AppendNumber(s.pos[:0], entity.Float(relevance)), rank)

@@ -192,7 +192,9 @@ func (c *segmentCache) evictOldest(owner string, before uint64) bool {
 		}
 		for name, s := range t.series {
 			if s.used < before {
-				oldest, oldestName, before = t, name, s.used
+				oldest = t
+				oldestName = name
+				before = s.used
 			}
 		}
 	}

@@ -56,6 +56,8 @@ func (b *Batch) recordMiss(key []byte) {
 		end = bytes.Clone(it.Key())
 	}
 	if it.Close() == nil {
-		u.lower, u.upper, u.commits = lower, end, commits
+		u.lower = lower
+		u.upper = end
+		u.commits = commits
 	}
 }

@@ -38,7 +38,10 @@ func hadamard(x *[signBlock]int32) {
 		for i := range signBlock / 4 {
 			a, b := in[i]+in[i+16], in[i]-in[i+16]
 			c, d := in[i+32]+in[i+48], in[i+32]-in[i+48]
-			x[4*i], x[4*i+1], x[4*i+2], x[4*i+3] = a+c, b+d, a-c, b-d
+			x[4*i] = a + c
+			x[4*i+1] = b + d
+			x[4*i+2] = a - c
+			x[4*i+3] = b - d
 		}
 	}
 }

@@ -86,7 +86,8 @@ func (h *helpdesk) checkExport(file *csv.Reader, first, count int) error {
 		if err != nil {
 			return err
 		}
-		if n < first || n >= first+count || seen[n-first] || row[body] != h.ticket(n).body {
+		isInRange := first <= n && n < first+count
+		if !isInRange || seen[n-first] || row[body] != h.ticket(n).body {
 			return fmt.Errorf("export has an unexpected row: %q", row)
 		}
 		seen[n-first] = true

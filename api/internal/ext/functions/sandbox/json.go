@@ -84,9 +84,13 @@ func (p *jsonParser) parseContainer(isArray bool) (container value, ok bool) {
 		return 0, false
 	}
 	in := p.run.instance
-	create, define, end := "JS_NewObject", "JS_DefinePropertyValue", jsontext.Kind('}')
+	create := "JS_NewObject"
+	define := "JS_DefinePropertyValue"
+	end := jsontext.Kind('}')
 	if isArray {
-		create, define, end = "JS_NewArray", "JS_DefinePropertyValueUint32", ']'
+		create = "JS_NewArray"
+		define = "JS_DefinePropertyValueUint32"
+		end = ']'
 	}
 	container = in.callForValue(create, in.handles.context)
 	var nameBuffer [64]byte
@@ -283,7 +287,8 @@ func (e *jsonEncoder) appendContainer(v value) bool {
 // isPlain reports whether an object has the class and the prototype of a literal, and is neither
 // circular nor nested too deeply. An own toJSON method needs no check, because it is a function.
 func (e *jsonEncoder) isPlain(v value, class uint64) bool {
-	if (class != classObject && class != classArray) || len(e.ancestors) == maxPlainDepth || slices.Contains(e.ancestors, v) {
+	isLiteral := class == classObject || class == classArray
+	if !isLiteral || len(e.ancestors) == maxPlainDepth || slices.Contains(e.ancestors, v) {
 		return false
 	}
 	in := e.run.instance
